@@ -137,14 +137,13 @@ func (c *console) checkClients() {
 		c.T.Errorf("the revoked client is %+v", spec)
 	}
 
-	// The dialog names what only this client has set up, and can keep it working.
+	// The dialog names what only this client has set up, which goes on working.
 	c.applyClient("setup", control.ClientSpec{Fingerprint: c.Identity("setup").Fingerprint().String(), Role: "admin"})
 	c.MakeQueue("audited", control.QueueSpec{})
 	c.MakeExchange("<i>audit", control.ExchangeFanout, control.Binding{Queue: "audited", CreatedBy: []string{"setup"}})
 	c.open(`#clients-list li[data-key="setup"] `+action("revoke"), "Revoke setup?")
-	c.shows("#dialog-content", `The binding from "<i>audit" to the queue "audited" with the key "" stops.`)
-	c.press("#dialog-other")
-	c.shows("#toast", "goes on working on your behalf")
+	c.shows("#dialog-content", `The binding from "<i>audit" to the queue "audited" with the key "" passes to you.`)
+	c.submit("Revoked setup.")
 	if stopped := c.Any().Registry().Stopped; len(stopped) > 0 || c.clientSpec("setup").Role != "" {
 		c.T.Errorf("the client is not revoked, or these bindings are stopped: %+v", stopped)
 	}

@@ -77,7 +77,7 @@ func TestBrowserFormsLoseNoValue(t *testing.T) {
 
 	p.visit("#/")
 	p.open("#queue-create", "New queue")
-	p.set("metadata.name", "jobs", "spec.delivery.maxAttempts", "0")
+	p.set("metadata.name", "jobs", "spec.delivery.maxAttempts", "none")
 	p.submit("took the defaults all")
 	if spec := c.Queue("jobs").Spec; spec.Replicas != 1 || spec.Delivery.MaxAttempts != 0 {
 		t.Errorf("the queue has %+v", spec)

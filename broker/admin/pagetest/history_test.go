@@ -49,7 +49,7 @@ func TestBrowserHistory(t *testing.T) {
 	c.shows("#policy", "s2", "History age 48h")
 	c.open(action("edit"), "Edit queue")
 	c.set("spec.history.age", "1d")
-	c.submit("Not saved yet.", "will keep less history")
+	c.submit("Not saved yet.", "Its history beyond the new limits is deleted")
 	c.checkSpec(orders, spec)
 	c.submit("beyond the new limits is deleted")
 	spec.History.Age /= 2
@@ -83,7 +83,7 @@ func (c *console) checkHistoryStarts() {
 	from("2020-02-31", "is not a place")
 
 	c.open(action("cut"), "Cut the history")
-	c.set("before", "3")
+	c.set("below", "3")
 	c.submit("Cut 3 messages")
 	c.shows("#readers", "stored 1 7 2")
 	c.shows("#queue-health", "overtaking readers")

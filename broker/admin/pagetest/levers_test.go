@@ -72,7 +72,7 @@ func TestBrowserLevers(t *testing.T) {
 	find := func(name, value string, texts ...string) {
 		t.Helper()
 		p.run(element("#peek .search") + ".reset()")
-		p.fill(`#peek [name="`+name+`"]`, value)
+		p.fill(`#peek [name="search-`+name+`"]`, value)
 		p.press("#peek .search button")
 		p.shows("#peek", texts...)
 	}
@@ -211,8 +211,8 @@ func TestBrowserMovesDelayedMessagesInOrder(t *testing.T) {
 	c.publish("jobs", "shop", messages...)
 	c.Until("all are due", func() bool { return c.Live("jobs").Ready == n })
 	p := openTab(t, c.url+"#/queues/jobs")
-	p.poll(visible(`#peek [name="contains"]`))
-	p.fill(`#peek [name="contains"]`, "order")
+	p.poll(visible(`#peek [name="search-contains"]`))
+	p.fill(`#peek [name="search-contains"]`, "order")
 	p.press("#peek .search button")
 	p.shows("#peek", "up to offset")
 	p.open("#peek .matches "+action("move"), "300 messages would be moved.")

@@ -13,7 +13,9 @@ interface Version { version: string; commit?: string; go?: string }
 interface NodeStatus { node: string; version: Version; messages: boolean }
 interface MemberList { members: unknown[]; features?: string[] }
 interface List<T> { items: T[]; next?: string }
+interface Harm { kind: string; text: string }
 interface ErrorBody {
+  harms?: Harm[];
   code?: string; message?: string; detail?: string; field?: string; now?: unknown; outcome?: string; gap?: Gap;
 }
 
@@ -218,6 +220,7 @@ interface Counters {
 interface Overview {
   ageSeconds: number; refreshSeconds: number; healthy: boolean; counts: Record<string, number>;
   problems: Problem[]; problemCount: number; nodes: Member[]; counters: Counters;
+  uncounted?: number;
   queueCount: number; totals: Load; matched: number; offset: number; queues: QueueRow[]; virtualHosts?: string[];
 }
 

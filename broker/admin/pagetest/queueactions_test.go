@@ -100,7 +100,7 @@ func (c *console) checkEditQueue() {
 	c.shows("#policy", "at most 5 Backoff")
 	c.open(action("edit"), "Edit queue")
 	c.set("spec.delivery.deadLetterQueue", "", "spec.delivery.ttl", "1s")
-	c.submit("Not saved yet.", "Messages older than 1s will be deleted")
+	c.submit("Not saved yet.", "The end of its dead-letter route")
 	c.do(chromedp.KeyEvent("\x1b"))
 	c.await(`!` + element("#dialog"))
 	c.checkSpec(orders, spec)
@@ -136,7 +136,7 @@ func (c *console) checkMessages() {
 	c.poll("!" + visible("#publish"))
 	c.run(element("#publish") + ".requestSubmit()")
 	c.await(element("#publish-result") + `.textContent.includes("E1201")`)
-	c.shows("#peek", "first"+markup, "note "+markup, "expires in", "due in")
+	c.shows("#peek", "first"+markup, "note "+markup, "expires at", "due in")
 
 	body := bytes.Repeat([]byte{0xff, 0, '<', '\n'}, 100_000)
 	c.publish(orders, "importer", client.Message{Body: bytes.NewReader(body), Length: int64(len(body))})

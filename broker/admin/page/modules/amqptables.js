@@ -12,14 +12,17 @@ const pageSize = 50;
 /** @param {string} text */
 const clipped = (text) => el("div.clip", { title: text }, text || format.unknown);
 
-/** @type {(node: string, id: number) => HTMLElement} */
-const connectionLink = (node, id) =>
-  el("a", { href: "#/connections/" + encodeURIComponent(`${node}/${id}`) }, `${node} #${id}`);
+/**
+ * A node that restarts gives its ids out again, so the link has the client's address too.
+ * @type {(node: string, id: number, from?: string) => HTMLElement}
+ */
+const connectionLink = (node, id, from = "") =>
+  el("a", { href: "#/connections/" + encodeURIComponent(`${node}/${id} ${from}`) }, `${node} #${id}`);
 
 /** @type {(connection: AMQPConnection, classes: string) => Child} */
-export const closeConnectionButton = ({ node, id }, classes) => currentUser()?.role !== "viewer" &&
+export const closeConnectionButton = ({ node, id, from }, classes) => currentUser()?.role !== "viewer" &&
   actionButton("close-connection", "Close", classes,
-    { "data-name": `${node}/${id}`, "aria-label": `Close the connection ${node} #${id}` });
+    { "data-name": `${node}/${id}`, "data-from": from, "aria-label": `Close the connection ${node} #${id}` });
 
 /** @template T */
 export class PagedTable {
@@ -100,7 +103,7 @@ export class PagedTable {
 
 /** @type {(card: HTMLElement) => PagedTable<AMQPConnection>} */
 export const connectionTable = (card) => new PagedTable(card, "connections", [
-  ["Connection", (c) => connectionLink(c.node, c.id)],
+  ["Connection", (c) => connectionLink(c.node, c.id, c.from)],
   ["Client", (c) => clipped(c.client)],
   ["Name", (c) => clipped(c.name || c.product)],
   ["From", (c) => [c.from, " ", c.tls && badge("TLS", "good")], ".minor"],
@@ -117,7 +120,7 @@ export const consumerTable = (card) => new PagedTable(card, "consumers", [
   ["Queue", (c) => queueLink(c.queue)],
   ["Tag", (c) => clipped(c.tag), ".minor"],
   ["Client", (c) => clipped(c.client)],
-  ["Connection", (c) => [connectionLink(c.node, c.connection), `, channel ${c.channel}`], ".minor"],
+  ["Connection", (c) => [connectionLink(c.node, c.connection, c.from), `, channel ${c.channel}`], ".minor"],
   ["Prefetch", (c) => c.noAck ? "no-ack" : c.prefetch ? format.count(c.prefetch) : "unlimited", ".n"],
   ["Unacked", (c) => format.count(c.unacked), ".n"],
   ["Action", (c) => may("admin", c.queue) && closeButton(c.queue, c.tag, c.from), ".n"],

@@ -24,7 +24,7 @@ export class Refusal extends Error {
 }
 
 /**
- * @typedef {Record<string, string | number>} Query
+ * @typedef {Record<string, string | number | string[]>} Query
  * @typedef {object} RequestOptions
  * @property {Query} [query]
  * @property {Record<string, string>} [headers]
@@ -45,7 +45,8 @@ export async function fetchBlob(method, path, options = {}) {
   const headers = new Headers(options.headers);
   if (token) headers.set("Authorization", authorization(token));
   if (!reads) headers.set("X-Weida", "1");
-  const parameters = new URLSearchParams(Object.entries(query ?? {}).map(([name, value]) => [name, String(value)]));
+  const parameters = new URLSearchParams(Object.entries(query ?? {})
+    .flatMap(([name, values]) => [values].flat().map((value) => [name, String(value)])));
   let response, blob;
   try {
     // The node takes a change only with the page's Origin, which some browsers withhold under the policy no-referrer.

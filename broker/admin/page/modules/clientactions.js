@@ -4,7 +4,7 @@ import { request } from "./api.js";
 import { limitFields } from "./clientlimits.js";
 import { FieldError, openDialog } from "./dialog.js";
 import { el, onPress, setText } from "./dom.js";
-import { lines, word } from "./fields.js";
+import { patterns, word } from "./fields.js";
 import { stringify } from "./json.js";
 import { sentence } from "./parts.js";
 import { hashOf, passwordField } from "./passwordactions.js";
@@ -26,16 +26,16 @@ const role = {
 
 /** @type {Field[]} */
 const permissions = [
-  { path: "publish", label: "Publish to", kind: lines, blank: "none" },
-  { path: "consume", label: "Consume and peek from", kind: lines, blank: "none" },
-  { path: "admin", label: "Create, edit, purge, delete", kind: lines, blank: "none" },
+  { path: "publish", label: "Publish to", kind: patterns, blank: "none" },
+  { path: "consume", label: "Consume and peek from", kind: patterns, blank: "none" },
+  { path: "admin", label: "Create, edit, purge, delete", kind: patterns, blank: "none" },
 ];
 
 /** @type {Field[]} */
 const exchangePermissions = [
-  { path: "exchanges.publish", label: "Publish to exchanges", kind: lines, blank: "none" },
-  { path: "exchanges.consume", label: "Bind to exchanges (consume)", kind: lines, blank: "none" },
-  { path: "exchanges.admin", label: "Create and delete exchanges", kind: lines, blank: "none" },
+  { path: "exchanges.publish", label: "Publish to exchanges", kind: patterns, blank: "none" },
+  { path: "exchanges.consume", label: "Bind to exchanges (consume)", kind: patterns, blank: "none" },
+  { path: "exchanges.admin", label: "Create and delete exchanges", kind: patterns, blank: "none" },
 ];
 
 /** @type {Field} */
@@ -81,7 +81,7 @@ export function createClient() {
     title: "New client",
     content: [element, password.element, rightsFields(form), form.add([fingerprint])],
     submit: "Add",
-    async action() {
+    async action(dialog) {
       const name = input.value.trim(), spec = withoutUnusedLists(form.edited());
       if (name === "") throw new FieldError(input.name, "A client needs a name.");
       if (password.input.value !== "") spec.passwords = [{ hash: await hashOf(password.input) }];
@@ -90,7 +90,7 @@ export function createClient() {
         spec.fingerprint = unusedFingerprint();
         spec.tokens = [{ name: freeTokenName(spec), hash: token.hash }];
       }
-      await request("POST", "v1/clients", { body: stringify({ metadata: { name }, spec }) });
+      await request("POST", "v1/clients", { query: dialog.consent, body: stringify({ metadata: { name }, spec }) });
       if (token) showToken(name, token.secret);
       return `Added ${name}.`;
     },
@@ -104,9 +104,7 @@ export function editClient(client) {
     target, form, content: rightsFields(form),
     // A spec without limits would keep them.
     finish: (spec) => ({ ...withoutUnusedLists(spec), limits: spec.limits ?? (target.resource.spec.limits && {}) }),
-    risks: async (before, after) => [
-      ...(await target.warningsOf(after)).map((text) => `With these permissions, ${text}.`),
-      before.role === "admin" && after.role !== "admin" && "Connectors that this client has set up will stop.",
+    risks: (_, after) => [
       isOwn(client) && after.role !== "admin" && "You are logged in as this client, and could not undo the change.",
     ],
   });
@@ -115,22 +113,22 @@ export function editClient(client) {
 /** @param {Client} client */
 export async function revokeClient(client) {
   const { name } = client.metadata, target = targetOf(client);
-  const stops = await target.warningsOf();
-  const takeOver = async () => {
-    await target.delete({ takeOver: 1 });
-    return `Revoked ${name}. What it had set up goes on working on your behalf.`;
+  const passing = await target.losses();
+  const stop = async () => {
+    await target.delete({ takeOver: 0 });
+    return `Revoked ${name}. What only it had set up has stopped.`;
   };
   openDialog({
     title: `Revoke ${name}?`,
     content: [
       el("p", "This deletes the client. Its key, its tokens and its password stop working, and its connections end."),
-      stops.length > 0 && el("div.notice.warn", el("b", "Only this client has set up the following."),
-        el("ul", stops.map((text) => el("li", sentence(text))))),
+      passing.length > 0 && el("div.notice.warn", el("b", "Only this client has set up the following."),
+        el("ul", passing.map((text) => el("li", sentence(text))))),
       isOwn(client) && el("p.notice.warn", "You are logged in as this client."),
     ],
     submit: "Revoke",
     destroys: true,
-    other: stops.length > 0 && !isOwn(client) ? ["Take over and revoke", takeOver] : undefined,
+    other: passing.length > 0 ? ["Revoke and stop them", stop] : undefined,
     async action() {
       await target.delete();
       return `Revoked ${name}.`;

@@ -19,18 +19,27 @@ export async function fillCharts() {
 export function showCluster(overview) {
   showHealth(overview);
   const { depth, unsettled, rates, oldestAgeSeconds, consumers } = overview.totals;
+  const { queueCount, uncounted = 0 } = overview;
   const at = performance.now() - overview.ageSeconds * 1000;
   if (at - sampledAt > overview.refreshSeconds * 1000 / 2) { // several answers may come from one sample
     sampledAt = at;
-    activity.add(at, { depth, unsettled }, rates);
+    activity.add(at, uncounted > 0 ? null : { depth, unsettled }, uncounted > 0 ? null : rates);
   }
+  /**
+   * The totals lack the queues whose leaders do not answer.
+   * @type {(text: string) => string}
+   */
+  const known = (text) => {
+    if (uncounted === 0) return text;
+    return uncounted === queueCount || text === "0" || text === format.unknown ? "unknown" : "≥ " + text;
+  };
   render(byId("totals"), pairs([
-    ["Queues", format.count(overview.queueCount)],
-    ["Messages", format.count(depth)],
-    ["In per second", format.rate(rates?.in)],
-    ["Out per second", format.rate(rates?.out)],
-    ["Oldest message", format.oldest(oldestAgeSeconds)],
-    ["Consumers", format.count(consumers)],
+    ["Queues", format.count(queueCount)],
+    ["Messages", known(format.count(depth))],
+    ["In per second", known(format.rate(rates?.in))],
+    ["Out per second", known(format.rate(rates?.out))],
+    ["Oldest message", known(format.oldest(oldestAgeSeconds))],
+    ["Consumers", known(format.count(consumers))],
   ]));
   // A user who may see only some queues gets no nodes.
   for (const id of ["nodes-card", "counters-card"]) byId(id).hidden = overview.nodes.length === 0;

@@ -12,6 +12,7 @@ const consumers = consumerTable(byId("connection-consumers"));
 
 /** @type {string | null} NODE/ID */
 let shown = null;
+let address = ""; // of its client; it tells the connection from a later one with the same id
 
 /** @param {() => void} action is called when the user asks for another page */
 export function onChange(action) {
@@ -20,11 +21,13 @@ export function onChange(action) {
 
 /**
  * open shows a connection from the next refresh on.
- * @param {string | null} ref is NODE/ID, or null to close the view
+ * @param {string | null} ref is NODE/ID, perhaps with a space and the client's address, or null to close the view
  */
 export function open(ref) {
-  shown = ref;
-  setText(byId("connection-title"), ref?.replace(/\/(\d+)$/, " #$1") ?? null);
+  const [, name = ref, from = ""] = /^(.*\/\d+) (\S*)$/s.exec(ref ?? "") ?? [];
+  shown = name;
+  address = from;
+  setText(byId("connection-title"), name?.replace(/\/(\d+)$/, " #$1") ?? null);
   showAbsent(null);
   consumers.clear();
 }
@@ -40,7 +43,8 @@ export async function refresh(current) {
     /** @type {AMQPList<AMQPConnection>} */
     const { items: [found], nodes } = await get("v1/amqp/connections", { connection });
     if (!current()) return;
-    if (found) {
+    address ||= found?.from ?? "";
+    if (found && found.from === address) {
       show(found);
       await consumers.refresh({ connection }, current);
       return;

@@ -3,15 +3,15 @@
 import { get, queuePath, request } from "./api.js";
 import { announceFailure, FieldError, openDialog } from "./dialog.js";
 import { byId, el, onAction, onPress } from "./dom.js";
-import { text } from "./fields.js";
+import { pattern, text } from "./fields.js";
 import * as format from "./format.js";
 import { stringify } from "./json.js";
 import { actionButton, badge, pairs, sentence } from "./parts.js";
-import { defaultFields, expandBackoff, risks } from "./queueform.js";
+import { defaultFields, expandBackoff } from "./queueform.js";
 import { ResourceList } from "./resourcelist.js";
 import { isAdmin, seesCluster } from "./session.js";
 import { labelled, openEditor, SpecForm, textOf } from "./specform.js";
-import { Target } from "./target.js";
+import { harmsOf, Target } from "./target.js";
 
 const queuesShown = 100;
 const allFields = Object.values(defaultFields).flat();
@@ -63,7 +63,7 @@ function formOf(spec) {
   const form = new SpecForm(spec, (short) => ({ ...short, queue: expandBackoff(short.queue) }));
   const hint = "A queue's name, a prefix followed by *, or *@/. Only the most specific match counts.";
   const content = [
-    form.add([{ path: "match", label: "Match", kind: text, blank: "such as shop/*", hint, whole: true }]),
+    form.add([{ path: "match", label: "Match", kind: pattern, blank: "such as shop/*", hint, whole: true }]),
     Object.entries(defaultFields).map(([title, ofQueue], i) => {
       const fields = ofQueue.map((field) => ({ ...field, path: "queue." + field.path }));
       return el("details", i < 2 || form.hasValues(fields) ? { open: "" } : {}, el("summary", title), form.add(fields));
@@ -95,7 +95,7 @@ function create() {
 /** @param {QueueDefaults} defaults */
 function edit(defaults) {
   const target = new Target(pathOf(defaults.metadata.name), defaults);
-  openEditor({ target, ...formOf(defaults.spec), risks: () => [] });
+  openEditor({ target, ...formOf(defaults.spec) });
 }
 
 /** @param {QueueDefaults} defaults */
@@ -114,14 +114,14 @@ function remove(defaults) {
   });
 }
 
-/** @param {OutdatedQueue} queue */
-function difference({ name, spec, updated, defaults }) {
+/** @type {(queue: OutdatedQueue, harms: string[]) => HTMLElement} */
+function difference({ name, spec, updated, defaults }, harms) {
   const changes = allFields.map((field) => [field.path, valueOf(spec, field), valueOf(updated, field)])
     .filter(([, before, after]) => before !== after);
   return el("div", el("b", name),
     changes.map(([path, before, after]) => el("small", `${path}: ${before || "none"} → ${after || "none"}`)),
     defaults?.leftOut?.map(({ field, why }) => el("small", sentence(`${field} is left out: ${why}`))),
-    risks(spec, updated).map((risk) => risk && el("p.warn", risk)));
+    harms.map((harm) => el("p.warn", sentence(harm))));
 }
 
 // compare shows how the defaults would change existing queues, and changes only those that it has shown.
@@ -129,10 +129,13 @@ async function compare() {
   /** @type {List<OutdatedQueue>} */
   const { items } = await get("v1/outdated-queues");
   const pending = items.slice(0, queuesShown), shown = format.counted(pending.length, "queue");
+  /** @type {Map<string, string[]>} */
+  const harms = new Map();
+  for (const { name, updated } of isAdmin() ? pending : []) harms.set(name, await harmsOf(queuePath(name), updated));
   openDialog({
     title: "Apply the defaults to existing queues",
     content: items.length === 0 ? el("p", "No queue differs from its defaults.") : [
-      pending.map(difference),
+      pending.map((queue) => difference(queue, harms.get(queue.name) ?? [])),
       items.length > queuesShown && el("p.soft", `These are the first of ${format.counted(items.length, "queue")}. `,
         el("code", "weida apply-defaults"), " changes all."),
     ],
@@ -142,8 +145,9 @@ async function compare() {
       for (; pending.length > 0 && dialog.isOpen; pending.shift()) {
         const { name, updated, resourceVersion } = pending[0];
         dialog.note(el("p.soft", `Changing ${name}…`));
+        const consent = harms.get(name)?.length ? { yes: 1 } : dialog.consent;
         await request("PUT", queuePath(name),
-          { query: { defaults: 1, expectedVersion: resourceVersion }, body: stringify({ spec: updated }) });
+          { query: { defaults: 1, expectedVersion: resourceVersion, ...consent }, body: stringify({ spec: updated }) });
       }
       return pending.length === 0 ? `Changed ${shown}.` : `Stopped, with ${pending.length} unchanged.`;
     },

@@ -28,6 +28,7 @@ export class FieldError extends Error {
  * @property {Action} [action]
  * @property {boolean} [destroys] the focus begins on Cancel, so that Enter destroys nothing
  * @property {[string, Action]} [other] a further button
+ * @property {string[]} [losses] what the node has said that the action costs; the main button is the consent to it
  */
 
 /** @type {Dialog | null} */
@@ -55,9 +56,11 @@ export class Dialog {
   /** @type {HTMLElement[]} */
   #buttons = [];
   #busy = false;
+  #consents = false;
 
   /** @param {DialogOptions} options */
-  constructor({ title, content, submit, action, destroys, other }) {
+  constructor({ title, content, submit, action, destroys, other, losses = [] }) {
+    this.#consents = losses.length > 0;
     const cancel = el("button", { id: "dialog-cancel", type: "button" }, submit ? "Cancel" : "Close");
     onPress(cancel, () => this.close());
     if (other) {
@@ -67,12 +70,14 @@ export class Dialog {
     }
     if (submit) this.#buttons.push(el(destroys ? "button.danger" : "button.primary", { id: "dialog-submit" }, submit));
     const form = el("form", { autocomplete: "off" },
-      el("h2", { id: "dialog-title" }, title), el("div.content", { id: "dialog-content" }, content),
+      el("h2", { id: "dialog-title" }, title), el("div.content", { id: "dialog-content" }, content,
+        losses.length > 0 && el("div.notice.warn", el("ul", losses.map((loss) => el("li", sentence(loss)))))),
       this.#note, el("div.buttons", cancel, this.#buttons));
     form.addEventListener("submit", (event) => {
       event.preventDefault();
       if (action) this.#run(action);
     });
+    form.addEventListener("input", () => this.#consents = losses.length > 0); // another value is another change
     // The browser would give the focus to the content, and not to its first field, if the content scrolls.
     const focused = destroys ? cancel : form.querySelector("input, select, textarea");
     focused?.setAttribute("autofocus", "");
@@ -85,6 +90,14 @@ export class Dialog {
 
   get isOpen() {
     return this.#element.open;
+  }
+
+  /**
+   * consent is the query that lets the node make a change whose harms the user has seen.
+   * @returns {import("./api.js").Query}
+   */
+  get consent() {
+    return this.#consents ? { yes: 1 } : {};
   }
 
   close() {
@@ -126,6 +139,12 @@ export class Dialog {
   #fail(error) {
     if (!this.isOpen) {
       announce(failureNotice(error));
+      return;
+    }
+    if (error instanceof Refusal && error.body.harms) {
+      this.#consents = true;
+      this.note(el("div.notice.warn", el("b", "Not done yet."),
+        el("ul", error.body.harms.map(({ text }) => el("li", sentence(text)))), "Press the button again to confirm."));
       return;
     }
     render(this.#note, [...this.#note.childNodes].map((progress) => progress.cloneNode(true)), failureNotice(error));

@@ -3,8 +3,9 @@
 import { exchangePath, get, Refusal } from "./api.js";
 import { BindingTable } from "./bindings.js";
 import { byId, el, onAction, render, setText } from "./dom.js";
-import { bind, deleteExchange } from "./exchangeactions.js";
+import { bind, deleteExchange, headersOf } from "./exchangeactions.js";
 import * as format from "./format.js";
+import { stringify } from "./json.js";
 import { actionButton, badge, exchangeLink, queueLink } from "./parts.js";
 import * as publish from "./publish.js";
 import { exchangePatterns, mayExchange, patterns, seesCluster, servesMessages } from "./session.js";
@@ -13,12 +14,14 @@ import { exchangePatterns, mayExchange, patterns, seesCluster, servesMessages } 
  * @typedef {object} View
  * @property {string} name
  * @property {Exchange} [exchange] as it was last read
- * @property {string} [key] the routing key that the user has asked about
+ * @property {Probe} [probe] the message that the user has asked about
+ * @typedef {{key: string, headers: Record<string, string>}} Probe
  */
 
 const outgoing = new BindingTable(byId("outgoing-card"), "No queue or exchange that you may see is bound.");
 const incoming = new BindingTable(byId("incoming-card"));
 const keyInput = byId("route-key", HTMLInputElement);
+const headersInput = byId("route-headers", HTMLTextAreaElement);
 
 /** @type {View | null} */
 let view = null;
@@ -39,7 +42,7 @@ export function open(name) {
   showAbsent(null);
   outgoing.clear();
   incoming.clear();
-  keyInput.value = "";
+  keyInput.value = headersInput.value = "";
   render(byId("route-result"));
   if (name !== null) publish.open("exchange", name);
 }
@@ -50,7 +53,7 @@ export function open(name) {
  */
 export async function refresh(current) {
   if (!view) return;
-  const { name, key } = view;
+  const { name, probe } = view;
   if (/^\.\.?$/.test(name)) {
     showAbsent(["A browser cannot request this name. Use ", el("code", "weida describe"), "."]);
     return;
@@ -63,7 +66,7 @@ export async function refresh(current) {
     const path = exchangePath(name, "bindings");
     await Promise.all([
       outgoing.refresh(path, {}, current), incoming.refresh(path, { incoming: 1 }, current),
-      key !== undefined && refreshRoute(name, key, current),
+      probe && refreshRoute(exchange, probe, current),
     ]);
   } catch (error) {
     if (!(error instanceof Refusal) || error.status >= 500) throw error;
@@ -103,12 +106,18 @@ function show(view, exchange) {
     mayExchange("admin", view.name) && actionButton("delete", "Delete", ".bad"));
 }
 
-/** @type {(name: string, key: string, current: () => boolean) => Promise<void>} */
-async function refreshRoute(name, key, current) {
+/** @type {(exchange: Exchange, probe: Probe, current: () => boolean) => Promise<void>} */
+async function refreshRoute({ metadata: { name }, spec }, { key, headers }, current) {
+  const hashed = spec.hashHeader ?? spec.hashProperty;
+  if (hashed && !Object.hasOwn(headers, hashed)) {
+    render(byId("route-result"), el("p.notice.warn", "This exchange hashes ", el("code.key", hashed),
+      ", and not the key. Write ", el("code.key", hashed + "=VALUE"), " among the headers."));
+    return;
+  }
   /** @type {Child} */
   let content;
   try {
-    content = describeRoute(await get(exchangePath(name, "route"), { key }));
+    content = describeRoute(await get(exchangePath(name, "route"), { key, headers: stringify(headers) }), headers);
   } catch (error) {
     if (!(error instanceof Refusal) || error.status !== 400) throw error;
     content = el("p.notice.bad", error.message);
@@ -116,9 +125,11 @@ async function refreshRoute(name, key, current) {
   if (current()) render(byId("route-result"), content);
 }
 
-/** @param {Route} route */
-function describeRoute({ key, queues, routable, tooManyTargets }) {
-  const subject = key ? ["The key ", el("code.key", key)] : "The empty key";
+/** @type {(route: Route, headers: Probe["headers"]) => Child} */
+function describeRoute({ key, queues, routable, tooManyTargets }, headers) {
+  const count = Object.keys(headers).length;
+  const subject = [key ? ["The key ", el("code.key", key)] : "The empty key",
+    count > 0 ? " with " + format.counted(count, "header") : " without headers"];
   if (tooManyTargets) return el("p.notice.bad", subject, " reaches too many queues, so a publish is refused.");
   if (!routable) return el("p.notice.warn", subject, " reaches no queue.");
   if (queues.length === 0) return el("p", subject, " reaches only queues that you may not see.");
@@ -130,7 +141,13 @@ function describeRoute({ key, queues, routable, tooManyTargets }) {
 
 byId("route").addEventListener("submit", (event) => {
   event.preventDefault();
-  if (view) view.key = keyInput.value;
+  if (!view) return;
+  try {
+    view.probe = { key: keyInput.value, headers: headersOf(headersInput) };
+  } catch (error) {
+    view.probe = undefined;
+    render(byId("route-result"), el("p.notice.bad", /** @type {Error} */ (error).message));
+  }
   changed();
 });
 

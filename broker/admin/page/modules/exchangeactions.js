@@ -68,18 +68,17 @@ export function createExchange() {
 /** @param {Exchange} exchange */
 export async function deleteExchange(exchange) {
   const { metadata: { name }, status } = exchange, target = new Target(exchangePath(name), exchange);
-  const losses = await target.warningsOf();
   openDialog({
     title: `Delete ${name}?`,
     content: [
       el("p", "This deletes the exchange, its ", el("b", format.counted(status.bindings, "binding")),
         " and those that lead to it. Publishes to it are then refused. Queues keep their messages."),
-      losses.length > 0 && el("div.notice.warn", el("ul", losses.map((loss) => el("li", loss)))),
     ],
+    losses: await target.losses(),
     submit: "Delete",
     destroys: true,
     async action(dialog) {
-      await target.delete();
+      await target.delete(dialog.consent);
       if (dialog.isOpen) location.hash = "#/exchanges";
       return `Deleted ${name}.`;
     },
@@ -90,7 +89,7 @@ export async function deleteExchange(exchange) {
  * @param {{name: string, value: string}} input has one NAME=VALUE on each line
  * @returns {Record<string, string>}
  */
-function headersOf({ name, value }) {
+export function headersOf({ name, value }) {
   return Object.fromEntries(value.split("\n").filter((line) => line.trim()).map((line) => {
     const at = line.indexOf("=");
     if (at < 1) throw new FieldError(name, "Write each header as NAME=VALUE.");
@@ -105,7 +104,7 @@ export function bind({ metadata: { name }, spec }) {
   const kind = labelled("kind", { label: "Route to", kind: word, options: allowed.map(([noun]) => [noun]) });
   const hint = isAdmin() ? undefined :
     "You may bind " + allowed.map(([noun, list]) => `the ${noun}s ${list.join(", ")}`).join(" and ");
-  const target = labelled("target", { label: "Name", kind: text, hint });
+  const target = labelled("bound", { label: "Name", kind: text, hint });
   const key = labelled("key", { label: "Key", kind: text, blank: "empty", hint: keyHints[spec.type] });
   const headers = labelled("headers", {
     label: "Headers", kind: lines, blank: "format=pdf", hint: "One NAME=VALUE on each line. An empty value matches any.",
@@ -161,9 +160,9 @@ export function unbind(binding) {
       ". Messages that it has routed stay in their queues."),
     submit: "Unbind",
     destroys: true,
-    async action() {
+    async action(dialog) {
       const body = stringify({ bindings: [{ queue, exchange, key, headers, match, types, exact }] });
-      await request("POST", exchangePath(source, "unbind"), { body });
+      await request("POST", exchangePath(source, "unbind"), { query: dialog.consent, body });
       return `Unbound the ${targetOf(binding)} from ${source}.`;
     },
   });

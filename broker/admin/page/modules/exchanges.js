@@ -9,7 +9,8 @@ import { exchangePatterns } from "./session.js";
 
 /** @param {Exchange} exchange */
 const row = ({ metadata, spec, status }) => el("div.line", el("b", exchangeLink(metadata.name)),
-  badge(spec.type, "soft"), el("span.end.soft", format.counted(status.bindings, "binding")));
+  badge(spec.type, "soft"), spec.delayed && badge("delayed", "soft"),
+  el("span.end.soft", format.counted(status.bindings, "binding")));
 
 const list = new ResourceList({
   container: byId("exchanges-list"), search: byId("exchanges-search", HTMLInputElement), plural: "exchanges",

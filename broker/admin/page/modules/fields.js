@@ -7,6 +7,7 @@ import * as format from "./format.js";
  * @property {(value: any) => string} show is called for a value that is neither absent nor 0
  * @property {(text: string) => unknown} parse is called for a text that is not blank; it throws what is wrong
  * @property {boolean} [multiline]
+ * @property {number | string} [zero] the value that stands for no limit
  */
 
 /** @type {Record<string, bigint>} */
@@ -31,10 +32,11 @@ export const word = { show: String, parse: (typed) => typed.trim() };
 export const flag = { show: String, parse: () => true };
 
 /** @type {FieldKind} */
-export const duration = { show: format.duration, parse: (typed) => typed.replaceAll(" ", "") };
+export const duration = { show: format.duration, parse: (typed) => typed.replaceAll(" ", ""), zero: "0s" };
 
 /** @type {FieldKind} */
 export const count = {
+  zero: 0,
   show: String,
   parse(typed) {
     if (!/^\s*\d+(_\d+)*\s*$/.test(typed)) throw new Error("write a whole number, such as 1000");
@@ -44,6 +46,7 @@ export const count = {
 
 /** @type {FieldKind} */
 export const size = {
+  zero: 0,
   show(value) {
     const n = BigInt(value), [unit, factor] = Object.entries(byteUnits).find(([, f]) => n % f === 0n) ?? ["", 1n];
     return n / factor + unit;
@@ -62,5 +65,28 @@ export const words = { show: (list) => list.join(", "), parse: (typed) => typed.
 export const lines = {
   show: (list) => list.join("\n"),
   parse: (typed) => typed.split("\n").filter((line) => line.trim()),
+  multiline: true,
+};
+
+/** @param {string} line */
+function parsePattern(line) {
+  if (/^".*"$/.test(line)) return String(JSON.parse(line));
+  if (line.includes(",")) throw new Error("write one name on each line, or put a name with a comma in double quotes");
+  return line;
+}
+
+/** @param {string} name */
+const showPattern = (name) => /^\s|\s$|,|^".*"$/.test(name) ? JSON.stringify(name) : name;
+
+/**
+ * A name, or a prefix followed by *. A comma, or a space at either end, is usually a mistake, so it needs quotes.
+ * @type {FieldKind}
+ */
+export const pattern = { show: showPattern, parse: (typed) => parsePattern(typed.trim()) };
+
+/** @type {FieldKind} */
+export const patterns = {
+  show: (list) => list.map(showPattern).join("\n"),
+  parse: (typed) => typed.split("\n").map((line) => line.trim()).filter(Boolean).map(parsePattern),
   multiline: true,
 };

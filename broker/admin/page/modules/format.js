@@ -37,6 +37,15 @@ export const age = known((seconds) => {
 });
 
 /**
+ * time shows the local time of day, and the date unless that is today.
+ * @param {number} at in milliseconds since 1970
+ */
+export function time(at) {
+  const date = new Date(at);
+  return date.toDateString() === new Date().toDateString() ? date.toLocaleTimeString() : date.toLocaleString();
+}
+
+/**
  * The node reports the age 0 for an empty queue, and for messages whose age it does not know.
  * @param {number | undefined} seconds
  */

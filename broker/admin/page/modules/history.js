@@ -119,7 +119,7 @@ export function closeReader({ dataset: { queue = "", name = "" } }) {
 
 /** @param {Queue} queue */
 export function cutHistory({ metadata: { name }, spec }) {
-  const { input, element } = labelled("before", { label: "Only below the offset", kind: word, blank: "all messages" });
+  const { input, element } = labelled("below", { label: "Only below the offset", kind: word, blank: "all messages" });
   openDialog({
     title: `Cut the history of ${name}?`,
     content: [

@@ -135,12 +135,12 @@ function create() {
     title: "New issuer",
     content: [element, inputsOf(form)],
     submit: "Create",
-    async action() {
+    async action(dialog) {
       const name = input.value.trim();
       if (name === "") throw new FieldError(input.name, "The issuer needs a name.");
       /** @type {Issuer} */
-      const { warnings = [] } =
-        await request("POST", "v1/issuers", { body: stringify({ metadata: { name }, spec: form.edited() }) });
+      const { warnings = [] } = await request("POST", "v1/issuers",
+        { query: dialog.consent, body: stringify({ metadata: { name }, spec: form.edited() }) });
       return [`Created ${name}.`, warnings.map((warning) => el("small", warning))];
     },
   });

@@ -64,11 +64,11 @@ export function closeConsumer({ dataset: { queue = "", holder, from } }) {
   return askToClose("consumer", path, { holder, from }, (name) => ({ holder: name, from }));
 }
 
-/** @param {HTMLElement} button has NODE/ID in data-name */
-export function closeConnection({ dataset: { name } }) {
+/** @param {HTMLElement} button has NODE/ID in data-name, and the client's address in data-from */
+export function closeConnection({ dataset: { name, from } }) {
   const reason = labelled("reason", { label: "Reason for the client", kind: text, blank: "none" });
-  return askToClose("connection", "v1/amqp/connections/close", { name },
-    () => ({ name, reason: reason.input.value }), reason.element);
+  return askToClose("connection", "v1/amqp/connections/close", { name, from },
+    () => ({ name, from, reason: reason.input.value }), reason.element);
 }
 
 /**

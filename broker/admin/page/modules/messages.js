@@ -44,9 +44,9 @@ function startOf(input) {
 }
 
 export class MessageList {
-  /** @type {{uid?: number, term?: number}} of the queue, as far as the caller knows them */
-  identity = {};
-  #identityRead = this.identity; // lets the node refuse an offset that names another message by now
+  /** @type {{uid?: number, term?: number}} of the queue; it lets the node refuse an offset that was reused since */
+  #identity = {};
+  #origin = ""; // the list has only the dead letters of this queue
   /** @type {string | null} */
   #queue = null;
   /** @type {string[]} where the pages so far begin; the last is the current page */
@@ -79,7 +79,7 @@ export class MessageList {
     container.append(...route === "messages" ? [this.#search.form] : [], this.#items, form);
     this.#search.form.addEventListener("submit", (event) => {
       event.preventDefault();
-      this.#filter = this.#search.filter();
+      this.#filter = this.#withOrigin(this.#search.filter());
       this.#turn([first]);
     });
     form.addEventListener("submit", (event) => {
@@ -93,7 +93,7 @@ export class MessageList {
     /** @param {HTMLElement} button is for one message, or else for all that the filter selects */
     const take = ({ dataset: { action = "", offset } }) => {
       const filter = this.#filter;
-      const choice = offset ? { offset: Number(offset), ...this.#identityRead } : filter && { filter };
+      const choice = offset ? { offset: Number(offset), ...this.#identity } : filter && { filter };
       if (choice) takeMessages(action, this.#queue ?? "", choice, () => this.reload());
     };
     onAction(this.#items, {
@@ -107,19 +107,26 @@ export class MessageList {
    * open shows the first page of a queue, or nothing for null. If that queue is open already, it returns false, and
    * repeats a read that has failed.
    * @param {string | null} queue
+   * @param {string} [origin] leaves out the messages that are not dead letters of this queue
    */
-  open(queue) {
-    if (queue === this.#queue) {
+  open(queue, origin = "") {
+    if (queue === this.#queue && origin === this.#origin) {
       if (this.#mayRecover) this.reload();
       return false;
     }
     this.#queue = queue;
-    this.#filter = null;
+    this.#origin = origin;
+    this.#filter = this.#withOrigin(null);
     this.#search.form.reset();
     render(this.#items, el("p.empty", "Loading…"));
     setText(this.#note, "");
     this.#turn([routes[this.#route].first]);
     return true;
+  }
+
+  /** @param {import("./search.js").Filter | null} filter */
+  #withOrigin(filter) {
+    return this.#origin ? { ...filter, origin: this.#origin } : filter;
   }
 
   /** @param {string[]} starts */
@@ -133,20 +140,24 @@ export class MessageList {
   async reload() {
     const mine = ++this.#request;
     this.#mayRecover = false;
-    const queue = this.#queue, filter = this.#filter, from = this.#starts.at(-1) ?? 0, { identity } = this;
+    const queue = this.#queue, filter = this.#filter, from = this.#starts.at(-1) ?? 0;
     if (queue === null) return;
     try {
+      const identity = this.#route === "messages" ? await identityOf(queue) : {}; // before the messages, so never newer
+      const searches = Object.keys(filter ?? {}).some((name) => name !== "origin");
       /** @type {MessagePage & {progress?: string}} */
       const { messages, next, cursor, more, truncated, progress } = filter ?
         await matchingPage(queue, filter, from, () => mine === this.#request) :
         await get(queuePath(queue, this.#route), { from, count: pageSize, maxBodyBytes: bodyBytesMax });
       if (mine !== this.#request) return;
-      this.#identityRead = identity;
-      const empty = filter ? "None of these messages matches." :
-        this.#starts.length > 1 ? "There are no further messages." : this.#emptyText;
-      const all = filter && takeButtons(queue, "all matches", {});
+      this.#identity = identity;
+      const empty = searches ? "None of these messages matches." :
+        more ? "None so far; Next reads on." :
+          this.#starts.length > 1 ? "There are no further messages." : this.#emptyText;
+      const all = searches && takeButtons(queue, "all matches", {});
       render(this.#items, truncated && el("p.empty.warn", "Some messages since that time are cut."),
-        progress && el("div.foot.matches", el("span.soft", progress), all && el("span.line", "All matches:", all)),
+        searches &&
+          el("div.foot.matches", el("span.soft", progress), all && el("span.line", "All matches:", all)),
         messages.length > 0 ? messages.map((m) => messageItem(m, this.#route === "messages" && queue)) :
           el("p.empty", empty));
       setText(this.#note, "Read at " + new Date().toLocaleTimeString());
@@ -166,6 +177,31 @@ export class MessageList {
     }
   }
 }
+
+/** @param {string} name of a queue */
+async function identityOf(name) {
+  /** @type {QueueOverview} */
+  const { queue, group } = await get("v1/overview/queues/" + encodeURIComponent(name));
+  return { uid: queue.metadata.uid, term: group.term };
+}
+
+/**
+ * dueText says when a delayed message is due.
+ * @param {number} at in milliseconds since 1970
+ */
+function dueText(at) {
+  const left = (at - Date.now()) / 1000;
+  return left > 0 ? `due in ${format.age(left)}, at ${format.time(at)}` : "was due at " + format.time(at);
+}
+
+/** @param {number} at */
+const dueBadge = (at) => el("span.badge.soft", { "data-due": at }, dueText(at));
+
+setInterval(() => {
+  for (const due of document.querySelectorAll("[data-due]")) {
+    setText(due, dueText(Number(due.getAttribute("data-due"))));
+  }
+}, 1000);
 
 /**
  * matchingPage returns the next messages that a filter selects, and says how far the search has got.
@@ -232,14 +268,14 @@ function messageItem(m, queue) {
     format.bytes(m.size), m.bodyBase64 && "binary", m.truncated && "only the start is shown",
     m.ageSeconds && format.age(m.ageSeconds) + " old", m.time && new Date(m.time).toLocaleString(),
     m.attempt > 0 && "delivered " + format.counted(m.attempt, "time"),
-    m.ttlSeconds && (m.ttlSeconds > 0.001 ? "expires in " + format.age(m.ttlSeconds) : "expired"),
+    m.ttlSeconds && (m.ttlSeconds > 0.001 ? "expires at " + format.time(Date.now() + m.ttlSeconds * 1000) : "expired"),
   ];
   const failed = `after ${attempts} attempt${attempts === "1" ? "" : "s"} in `;
   return el("article.message", { "data-key": m.offset },
     el("div.line", el("b", "Offset " + m.offset),
       isDeadLetter && [badge(reason, "warn"), el("span", failed, queueLink(origin), `, offset ${originOffset}`)],
       m.dead ? badge("dead: " + m.dead, "warn") :
-        Boolean(m.delaySeconds) && badge("due in " + format.age(m.delaySeconds), "soft"),
+        Boolean(m.delaySeconds) && dueBadge(Date.now() + Number(m.delaySeconds) * 1000),
       el("span.soft.end", facts.filter(Boolean).join(" · ")),
       body && m.size <= downloadBytesMax && actionButton("download", "Download", ".link",
         { "data-offset": m.offset, "aria-label": "Download the body at offset " + m.offset }),

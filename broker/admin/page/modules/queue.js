@@ -32,7 +32,7 @@ const rateMaxMs = 15_000;
  */
 
 const peek = new MessageList(byId("peek"), "The queue is empty.");
-const deadLetters = new MessageList(byId("dead"), "The dead-letter queue is empty.");
+const deadLetters = new MessageList(byId("dead"), "The dead-letter queue has no message from this queue.");
 const bindings = new BindingTable(byId("queue-bindings-card"));
 const activity = new Activity(byId("queue-depth-chart"), byId("queue-rates-chart"), byId("queue-activity-note"));
 
@@ -108,7 +108,7 @@ function show(view, { queue, group, replicas }) {
   view.queue = queue;
   byId("queue-body").hidden = false;
   render(byId("queue-health"), healthBadges(queue.metadata.deletionTimestamp ? "deleting" : group.health,
-    { paused: queue.live?.pause, stalledSeconds: queue.live?.stalledSeconds, notices: queue.live?.notices }));
+    { ...queue.live, paused: queue.live?.pause }));
   render(byId("queue-actions"), may("admin", name) && [
     !stream && !queue.live?.pause && actionButton("pause", "Pause"),
     actionButton("edit", "Edit"), !stream && may("consume", name) && actionButton("redrive", "Redrive from this queue"),
@@ -128,7 +128,6 @@ function show(view, { queue, group, replicas }) {
   byId("peek-card").hidden = !peeks;
   byId("publish-card").hidden = !publishes;
   publish.offer(queue.spec);
-  peek.identity = { uid: queue.metadata.uid, term: group.term };
   peek.open(servesMessages() && peeks && queue.status.phase !== "Pending" ? name : null);
 }
 
@@ -182,7 +181,7 @@ function showDeadLetters(view, { spec, live }) {
     actionButton("redrive-here", "Redrive to this queue"));
   const listed = servesMessages() ? readable : null;
   byId("dead").hidden = listed === null;
-  if (!deadLetters.open(listed) && live && moved !== view.deadLettered) deadLetters.reload();
+  if (!deadLetters.open(listed, view.name) && live && moved !== view.deadLettered) deadLetters.reload();
   view.deadLettered = moved;
 }
 

@@ -5,7 +5,6 @@ import { openDialog } from "./dialog.js";
 import { el } from "./dom.js";
 import { word } from "./fields.js";
 import * as format from "./format.js";
-import { keepsHistory } from "./history.js";
 import { depthOf, describeLoss } from "./queuefacts.js";
 import { labelled } from "./specform.js";
 import { Target } from "./target.js";
@@ -36,7 +35,7 @@ export function purgeQueue({ metadata: { name }, live }, ended) {
 }
 
 /** @param {Queue} queue */
-export function deleteQueue(queue) {
+export async function deleteQueue(queue) {
   const { metadata: { name }, spec, live } = queue, target = new Target(queuePath(name), queue);
   const when = labelled("drainDeadline", {
     label: "When", kind: word,
@@ -48,14 +47,13 @@ export function deleteQueue(queue) {
       el("p", "This permanently deletes the queue", live && !spec.stream && [", which holds ",
         el("b", messages(depthOf(live))), " and has ", format.counted(live.consumers, "consumer")],
       ". It takes no new messages from now on."),
-      keepsHistory(spec) && el("p", "Its history", live?.history && [" of ", el("b", messages(live.history.messages))],
-        " and the positions of its readers are deleted with it. It waits for no reader."),
       !spec.stream && when.element,
     ],
     submit: "Delete",
     destroys: true,
+    losses: await target.losses(),
     async action(dialog) {
-      await target.delete(when.input.value ? { drainDeadline: when.input.value } : {});
+      await target.delete({ ...dialog.consent, ...when.input.value && { drainDeadline: when.input.value } });
       if (dialog.isOpen) location.hash = "#/";
       return `${name} is being deleted.`;
     },

@@ -33,6 +33,7 @@ export function showTotals(live, rates, stream) {
     ["Ready", countOf(live, "ready")],
     ["Unsettled", countOf(live, "unsettled")],
     ["Delayed", countOf(live, "delayed")],
+    Boolean(live?.dead) && ["Dead, not yet moved", countOf(live, "dead")],
     ["In per second", format.rate(rates?.in)],
     ["Out per second", format.rate(rates?.out)],
     ["Oldest message", format.oldest(live?.oldestAgeSeconds)],
@@ -128,6 +129,8 @@ export function showCounts(live, stream) {
     !stream && ["Dead-lettered / redriven", counts("deadLettered", "redriven")],
     !stream && ["Rejected / purged", counts("rejected", "purged")],
     !stream && ["Expired / out of attempts", counts("expired", "exhausted")],
+    Boolean(live?.deadLettered || live?.dead) &&
+      ["Dead letters", el("span.soft", "do not count as rejected, expired or out of attempts")],
     live?.dropped ? ["Dropped as the oldest", counts("dropped")] : false,
     ["Keys remembered / repeats", counts("keys", "repeats")],
     live?.keyWindowSeconds ? ["Keys last only", el("span.warn", format.age(live.keyWindowSeconds))] : false,

@@ -1,6 +1,6 @@
 // The dialogs that create and edit a queue.
 
-import { queuePath, Refusal, request } from "./api.js";
+import { queuePath, request } from "./api.js";
 import { FieldError, openDialog } from "./dialog.js";
 import { el } from "./dom.js";
 import { count, duration, flag, size, text, word, words } from "./fields.js";
@@ -128,11 +128,11 @@ export function createQueue() {
       const name = input.value;
       if (name.trim() === "") throw new FieldError(input.name, "A queue needs a name.");
       if (name.trim() !== name) throw new FieldError(input.name, "The name begins or ends with a space.");
-      // The replicas that the form suggests yield to a default. A value that the user has entered does not, even a 0.
+      // The node chooses the replicas unless the user has. A value that the user has entered yields to no default.
       const entered = form.entered(), spec = { ...form.edited(), ...!entered.includes("replicas") && { replicas: 0 } };
       const keep = Object.values(defaultFields).flat().map(({ path }) => path).filter((path) => entered.includes(path))
         .filter((path) => !/deadLetter|virtualHost/.test(path)).map((path) => path.replace(/backoff\..*/, "backoff"));
-      const query = { defaults: 1, fallbackReplicas: replicas, ...keep.length > 0 && { keep: keep.join() } };
+      const query = { defaults: 1, ...keep.length > 0 && { keep: keep.join() } };
       const body = stringify({ metadata: { name }, spec });
       /** @type {Queue} */
       const { warnings = [], status } = await request("POST", "v1/queues", { query, body });
@@ -143,58 +143,8 @@ export function createQueue() {
   });
 }
 
-/** @type {(before: QueueSpec, after: QueueSpec) => (string | false)[]} */
-export function risks(before, after) {
-  const was = before.delivery ?? {}, now = after.delivery ?? {};
-  const removes = !now.deadLetterQueue && !now.deadLetterExchange;
-  const lived = before.lifetime ?? {}, lives = after.lifetime ?? {};
-  return [
-    Boolean(lives.autoDelete && !lived.autoDelete || lives.expires && lives.expires !== lived.expires) &&
-      "The queue will be deleted with its messages once it is unused.",
-    after.replicas < before.replicas && `${before.replicas - after.replicas} of the queue's replicas will be deleted.`,
-    before.durability === "flushed" && after.durability === "written" &&
-      "A power cut may then lose messages that were confirmed.",
-    removes && Boolean(was.deadLetterQueue || was.deadLetterExchange) &&
-      "Without a dead-letter queue, dead messages will be deleted.",
-    removes && Boolean(now.ttl) && now.ttl !== was.ttl &&
-      `Messages older than ${now.ttl} will be deleted, because there is no dead-letter queue.`,
-    removes && Boolean(now.maxAttempts) && now.maxAttempts !== was.maxAttempts &&
-      `Messages that fail ${now.maxAttempts} times will be deleted, because there is no dead-letter queue.`,
-    removes && Boolean(now.ttlZero) && !was.ttlZero &&
-      "Messages that no consumer takes at once will be deleted, because there is no dead-letter queue.",
-    removes && dropsBeyond(now) !== "" && dropsBeyond(now) !== dropsBeyond(was) &&
-      "The oldest messages beyond that length will be deleted, because there is no dead-letter queue.",
-    Boolean(now.groupConcurrency) !== Boolean(was.groupConcurrency) &&
-      "New messages of a group can overtake those that the queue holds now.",
-  ];
-}
-
 /** @param {Queue} queue */
 export function editQueue(queue) {
   const form = new SpecForm(queue.spec, expandBackoff);
-  const path = queuePath(queue.metadata.name);
-  openEditor({
-    target: new Target(path, queue), form, content: specFields(form),
-    risks: async (before, after) => [...risks(before, after), await cutsHistory(path, before, after) && historyRisk],
-    allow: (confirmed) => ({ ...confirmed.includes(historyRisk) && { cutHistory: 1 } }),
-  });
-}
-
-const historyRisk = "The queue will keep less history, and the rest will be deleted.";
-
-/** @type {(path: string, before: QueueSpec, after: QueueSpec) => Promise<boolean>} */
-async function cutsHistory(path, before, after) {
-  if (stringify(before.history ?? {}) === stringify(after.history ?? {})) return false;
-  return request("PUT", path, { query: { dryRun: 1 }, body: stringify({ spec: after }) })
-    .then(() => false, (error) => error instanceof Refusal && error.body.field === "spec.history");
-}
-
-/**
- * Returns the lengths beyond which a policy drops messages, or "" if it drops none.
- * @param {NonNullable<QueueSpec["delivery"]>} policy
- */
-function dropsBeyond(policy) {
-  const lengths = [policy.maxLength, policy.maxLengthBytes, policy.maxLengthZero, policy.maxLengthBytesZero];
-  if (policy.rejectPublish || policy.rejectPublishDlx || !lengths.some(Boolean)) return "";
-  return lengths.map((length) => length || 0).join();
+  openEditor({ target: new Target(queuePath(queue.metadata.name), queue), form, content: specFields(form) });
 }

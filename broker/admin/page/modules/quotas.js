@@ -3,7 +3,7 @@
 import { request } from "./api.js";
 import { FieldError, openDialog } from "./dialog.js";
 import { byId, el, onAction, onPress } from "./dom.js";
-import { count, size, text } from "./fields.js";
+import { count, pattern, size, text } from "./fields.js";
 import * as format from "./format.js";
 import { stringify } from "./json.js";
 import { actionButton, badge, pairs } from "./parts.js";
@@ -67,7 +67,7 @@ export function refresh(current) {
 function formOf(spec) {
   const form = new SpecForm(spec);
   const hint = "A name, a prefix followed by *, or *@/. Every matching quota applies.";
-  const match = { path: "match", label: "Match", kind: text, blank: "such as shop/*", hint, whole: true };
+  const match = { path: "match", label: "Match", kind: pattern, blank: "such as shop/*", hint, whole: true };
   return { form, content: form.add([match, ...limits]) };
 }
 
@@ -91,7 +91,7 @@ function create() {
 
 /** @param {Quota} quota */
 function edit(quota) {
-  openEditor({ target: new Target(pathOf(quota.metadata.name), quota), ...formOf(quota.spec), risks: () => [] });
+  openEditor({ target: new Target(pathOf(quota.metadata.name), quota), ...formOf(quota.spec) });
 }
 
 /** @param {Quota} quota */

@@ -108,7 +108,7 @@ export function redrive(queue, origin, ended) {
       el("div.fields", from.element, to.element, most.element),
     ],
     submit: "Redrive",
-    action: (dialog) => run(queue, query(), dialog).finally(ended),
+    action: (dialog) => run(queue, { ...query(), ...dialog.consent }, dialog).finally(ended),
     other: ["Count first", async (dialog) => {
       await run(queue, { ...query(), dryRun: 1 }, dialog);
     }],

@@ -128,7 +128,7 @@ export async function takeMessages(verb, queue, choice, ended) {
       // A target that lacks room for all of them gets none.
       if (moves && batches.length > 1) await send(queuePath(queue, verb), { to, dryRun: 1 }, batches, () => true);
       /** @type {import("./api.js").Query} */
-      const query = moves ? { to } : {};
+      const query = moves ? { to, ...dialog.consent } : {};
       const { count, held, gone, pending, notes } = await send(queuePath(queue, verb), query, batches, (n) => {
         dialog.note(n > 0 && el("p.soft", `${past} ${messages(n)} so far.`));
         return dialog.isOpen;

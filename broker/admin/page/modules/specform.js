@@ -3,6 +3,8 @@
 
 import { FieldError, openDialog } from "./dialog.js";
 import { el } from "./dom.js";
+import { stringify } from "./json.js";
+import { sentence } from "./parts.js";
 import { SpecChanged } from "./target.js";
 
 /**
@@ -36,6 +38,18 @@ export function textOf(spec, { path, kind }) {
   /** @type {unknown} */
   const value = path.split(".").reduce((tree, key) => tree?.[key], spec);
   return value ? kind.show(value) : "";
+}
+
+/**
+ * valueOf refuses a 0, which the node would take for no value. The word none says that this is meant.
+ * @type {(kind: import("./fields.js").FieldKind, typed: string) => unknown}
+ */
+function valueOf({ parse, zero }, typed) {
+  if (zero === undefined) return parse(typed);
+  if (typed.trim() === "none") return zero;
+  const value = parse(typed);
+  if (/\d/.test(typed) && !/[1-9]/.test(typed)) throw new Error("0 would set no limit; write none if that is meant");
+  return value;
 }
 
 /**
@@ -101,7 +115,7 @@ export class SpecForm {
     for (const [field, input] of this.#inputs) {
       if (input.value === textOf(this.#base, field)) continue;
       try {
-        put(spec, field.path.split("."), input.value.trim() ? field.kind.parse(input.value) : undefined);
+        put(spec, field.path.split("."), input.value.trim() ? valueOf(field.kind, input.value) : undefined);
       } catch (error) {
         throw new FieldError(input.name, `${field.label}: ${/** @type {Error} */ (error).message}.`);
       }
@@ -147,14 +161,13 @@ function show(input, text) {
  * @param {import("./target.js").Target<Spec>} options.target
  * @param {SpecForm<Spec>} options.form
  * @param {Child} options.content
- * @param {(before: Spec, after: Spec) => (string | false)[] | Promise<(string | false)[]>} options.risks
+ * @param {(before: Spec, after: Spec) => (string | false)[]} [options.risks] those that the node does not judge
  * @param {(spec: Spec) => Spec} [options.finish] adjusts the edited spec
- * @param {(risks: string[]) => import("./api.js").Query} [options.allow] tells the node what the user has confirmed
  */
-export function openEditor({ target, form, content, risks, finish = (same) => same, allow }) {
+export function openEditor({ target, form, content, risks = () => [], finish = (same) => same }) {
   const { kind, metadata: { name } } = target.resource;
   let accepted = "";
-  /** @type {(heading: string, items: string[], advice: string) => HTMLElement} */
+  /** @type {(heading: string, items: Child[], advice: string) => HTMLElement} */
   const warning = (heading, items, advice) =>
     el("div.notice.warn", el("b", heading), el("ul", items.map((item) => el("li", item))), advice);
   openDialog({
@@ -163,13 +176,15 @@ export function openEditor({ target, form, content, risks, finish = (same) => sa
     submit: "Save",
     async action(dialog) {
       const spec = finish(form.edited());
-      const found = (await risks(target.resource.spec, spec)).filter((risk) => risk !== false);
-      if (found.length > 0 && found.join() !== accepted) {
-        accepted = found.join();
-        return dialog.note(warning("Not saved yet.", found, "Press Save again to confirm."));
+      const harms = await target.harmsOf(spec);
+      const found = [...harms, ...risks(target.resource.spec, spec).filter((risk) => risk !== false)];
+      const withoutCounts = found.join().replace(/\d+ messages?|of \d+ that/g, ""); // those change in a busy queue
+      if (found.length > 0 && stringify(spec) + withoutCounts !== accepted) {
+        accepted = stringify(spec) + withoutCounts;
+        return dialog.note(warning("Not saved yet.", found.map(sentence), "Press Save again to confirm."));
       }
       try {
-        const { changed, warnings = [] } = await target.apply(spec, allow?.(found));
+        const { changed, warnings = [] } = await target.apply(spec, harms.length > 0 ? { yes: 1 } : {});
         return [changed ? `Saved ${name}.` : `${name} is unchanged.`, warnings.map((text) => el("small", text))];
       } catch (error) {
         if (!(error instanceof SpecChanged) || !dialog.isOpen) throw error;

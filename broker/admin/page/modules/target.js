@@ -9,6 +9,14 @@ const attemptsMax = 5;
 /** SpecChanged means that somebody else has changed the spec, and that the request changed nothing. */
 export class SpecChanged extends Error {}
 
+/**
+ * harmsOf returns what a spec would destroy or weaken. It returns nothing after an error, which the change itself
+ * reports.
+ * @type {(path: string, spec: unknown) => Promise<string[]>}
+ */
+export const harmsOf = (path, spec) => request("PUT", path, { query: { review: 1 }, body: stringify({ spec }) })
+  .then((/** @type {{harms: Harm[]}} */ { harms }) => harms.map(({ text }) => text), () => []);
+
 /** @template Spec */
 export class Target {
   #path;
@@ -31,13 +39,17 @@ export class Target {
   }
 
   /**
-   * warningsOf returns the warnings of a dry run. It returns none after an error, which the change itself reports.
-   * @param {Spec} [spec] without it, the change is the deletion
+   * losses returns all that the node says about the deletion. It returns nothing after an error, which the deletion
+   * itself reports.
    * @returns {Promise<string[]>}
    */
-  warningsOf(spec) {
-    return request(spec ? "PUT" : "DELETE", this.#path, { query: { dryRun: 1 }, body: spec && stringify({ spec }) })
-      .then(({ warnings = [] }) => warnings, () => []);
+  losses() {
+    return request("DELETE", this.#path, { query: { dryRun: 1 } }).then(({ warnings = [] }) => warnings, () => []);
+  }
+
+  /** @param {Spec} spec */
+  harmsOf(spec) {
+    return harmsOf(this.#path, spec);
   }
 
   /** @param {import("./api.js").Query} [query] */
