@@ -18,7 +18,6 @@ import (
 	"weida/broker/internal/clientlimit"
 	"weida/broker/internal/cluster"
 	"weida/broker/internal/datadir"
-	"weida/broker/internal/declare"
 	"weida/broker/internal/exchange"
 	"weida/broker/internal/kafkaquorum"
 	"weida/broker/internal/latency"
@@ -53,7 +52,6 @@ type Node struct {
 	https    httpsPort
 	kafka    *kafkaquorum.Server
 	amqp     *amqp.Server
-	policies declare.PolicyReconciler
 }
 
 // Open opens the data directory, listens, and returns when the queues are open. The node already serves while it opens
@@ -199,7 +197,7 @@ func (n *Node) operationsConfig() operations.Config {
 		Clients: n.clients, Access: n.access, Latency: &n.latency, LogDropped: n.log.handler.Dropped,
 		IssuerKeys: n.issuers.Keys, IssuerCounters: n.issuers.Counters,
 		JoinSettings: n.JoinSettings, HTTPS: n.https.describe, Certificate: n.https.certificate, Limits: n.limits,
-		Quotas: n.quotas, PolicyFailures: n.policies.Failures,
+		Quotas: n.quotas,
 	}
 }
 

@@ -27,7 +27,7 @@ func (n *Node) rabbitMQOptions() rabbitapi.Options {
 	}
 }
 
-// reconcilePolicies runs the PolicyReconciler whenever this node leads the control group. The node need not serve the
+// reconcilePolicies runs ReconcilePolicies whenever this node leads the control group. The node need not serve the
 // API through which the policies were written.
 func (n *Node) reconcilePolicies(ctx context.Context, keys *apiKeys) {
 	o := n.declareOptions(n.ports.handlers.API(keys))
@@ -38,7 +38,7 @@ func (n *Node) reconcilePolicies(ctx context.Context, keys *apiKeys) {
 		term, end := context.WithCancel(ctx)
 		var running sync.WaitGroup
 		if leadership.Leads {
-			running.Go(func() { n.policies.Run(term, declarer) })
+			running.Go(func() { declarer.ReconcilePolicies(term) })
 		}
 		wait.For(ctx, turnover)
 		end()

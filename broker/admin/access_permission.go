@@ -5,10 +5,9 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/internal/access"
-	"weida/broker/internal/declare"
 	"weida/broker/internal/httpapi"
-	rabbitdefs "weida/internal/admin/definitions"
 	"weida/internal/admin/status"
+	"weida/internal/cluster/feature"
 	"weida/internal/protocol/routing"
 )
 
@@ -49,37 +48,17 @@ func (s *resourceRoutes) mayChange(c *httpapi.Call, m control.Mutation) error {
 	return c.Authorize(httpapi.ClusterAdmin, "")
 }
 
-// mayTakePolicies refuses what only an admin may do: to move a resource to a virtual host in which a policy gives it a
-// route, and to record an imported policy in an exchange. complete is asked with the values of policies.
-func mayTakePolicies(isAdmin bool, state *control.State, asked, complete *control.Mutation) error {
-	moves := func(from, to string) bool {
-		return routing.PrefixIn(asked.Name, from) != routing.PrefixIn(asked.Name, to)
-	}
-	var movesRoute bool
-	switch {
-	case isAdmin:
-	case asked.Queue != nil:
-		old, exists := state.Queue(asked.Name)
-		movesRoute = exists && moves(old.Spec.VirtualHost, asked.Queue.VirtualHost) &&
-			rabbitdefs.AppliedTo(complete.Queue).GivesRoute()
-	case asked.Exchange != nil && declare.AddsImportedAlternate(state, asked):
-		return httpapi.NotAllowed("the record of an imported policy in spec.declaredArguments needs the role admin")
-	case asked.Exchange != nil:
-		old, exists := state.Exchange(asked.Name)
-		movesRoute = exists && moves(old.Spec.VirtualHost, asked.Exchange.VirtualHost) &&
-			complete.Exchange.AlternateExchange != asked.Exchange.AlternateExchange
-	}
-	if movesRoute {
-		return httpapi.NotAllowed("spec.virtualHost moves the route of a policy, which needs the role admin")
-	}
-	return nil
-}
-
 // mayBind returns a refusal unless the caller may add or remove valid bindings. Both need the same permissions, so
 // nobody removes what they could not make. The route has checked the permission on the source.
 func (s *resourceRoutes) mayBind(c *httpapi.Call, r status.BindRequest, remove bool) error {
 	statesCreators := r.Restore
+	who, _ := c.Principal() // an error comes with the zero Principal
+	byPublish := s.node.Registry().ClusterVersion >= feature.BindsByPublish
 	for _, b := range r.Bindings {
+		statesCreators = statesCreators || len(b.CreatedBy) > 0
+		if byPublish && who.MayBindByPublish(cmp.Or(b.Exchange, b.Queue)) {
+			continue
+		}
 		need, target := httpapi.QueueAdmin, b.Queue
 		if b.Exchange != "" {
 			need, target = httpapi.ExchangeAdmin, b.Exchange
@@ -87,7 +66,6 @@ func (s *resourceRoutes) mayBind(c *httpapi.Call, r status.BindRequest, remove b
 		if err := c.Authorize(need, target); err != nil {
 			return err
 		}
-		statesCreators = statesCreators || len(b.CreatedBy) > 0
 	}
 	if statesCreators && !remove {
 		return c.Authorize(httpapi.ClusterAdmin, "")

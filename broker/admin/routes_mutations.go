@@ -11,6 +11,7 @@ import (
 	"weida/broker/internal/httpapi"
 	"weida/internal/admin/harm"
 	"weida/internal/admin/status"
+	"weida/internal/cluster/feature"
 	"weida/internal/cluster/kinds"
 	"weida/internal/text/duration"
 )
@@ -170,7 +171,7 @@ func (s *resourceRoutes) proposeJudged(c *httpapi.Call, k *kind, j *judgedMutati
 		j.warnings = append(j.warnings, status.IssuerWarnings(m.Issuer, s.node.Registry().Clients)...)
 	}
 	j.warnings = append(j.warnings, s.quotaWarnings(c, m)...)
-	complete, _ := s.withPolicies(c, *m)
+	complete := s.withPolicies(*m)
 	skipped := s.skippedDefaults(&complete)
 	res, err := s.propose(c, k, *m, dry)
 	j.warnings = append(s.reportDefaults(c, m, &res, j.warnings), skipped...)
@@ -198,29 +199,28 @@ func (s *resourceRoutes) propose(c *httpapi.Call, k *kind, m control.Mutation, d
 	if m.By, err = s.setter(c, &m); err != nil {
 		return control.Result{}, err
 	}
-	complete, optional := s.withPolicies(c, m)
-	if !c.HasSetter() { // otherwise the node makes the change for a policy
-		isAdmin := c.May(httpapi.ClusterAdmin, "") == nil
-		s.node.ReadState(func(state *control.State) {
-			err = cmp.Or(mayTakePolicies(isAdmin, state, &m, &complete), s.policies.Admit(state, &m))
-		})
+	if c.HasSetter() { // the node has made the spec from the present one
+		return s.commit(c, k, m, dry)
 	}
+	who, _ := c.Principal() // mayChange has had its error
+	var stored control.Mutation
+	s.node.ReadState(func(state *control.State) {
+		m, err = admitToPolicies(who, state, m)
+		stored = m
+		if state.ClusterVersion() < feature.ComputedPolicies {
+			stored = state.WithPolicies(m)
+		}
+	})
 	if err != nil {
 		return control.Result{}, err
 	}
-	res, err := s.commit(c, k, complete, dry)
-	if optional && err == nil && res.Err != nil && res.Err.Reason == control.Invalid {
-		return s.commit(c, k, m, dry) // the status reports a queue that cannot take its policies
-	}
-	return res, err
+	return s.commit(c, k, stored, dry)
 }
 
-// withPolicies is declare.PolicyCache.Complete.
-func (s *resourceRoutes) withPolicies(c *httpapi.Call, m control.Mutation) (_ control.Mutation, optional bool) {
-	if !c.HasSetter() { // otherwise the node has made the spec from the present one
-		s.node.ReadState(func(state *control.State) { m, optional = s.policies.Complete(state, m) })
-	}
-	return m, optional
+// withPolicies returns a mutation with the spec that would take effect.
+func (s *resourceRoutes) withPolicies(m control.Mutation) control.Mutation {
+	s.node.ReadState(func(state *control.State) { m = state.WithPolicies(m) })
+	return m
 }
 
 // commit is propose for a mutation that has been checked.

@@ -41,7 +41,7 @@ func (s *resourceRoutes) judgeMutation(c *httpapi.Call, m control.Mutation, dry 
 			return j, err
 		}
 	}
-	complete, _ := s.withPolicies(c, j.Mutation)
+	complete := s.withPolicies(j.Mutation)
 	complete.At = time.Now().UnixMilli()
 	if mustBeNew(&m) && m.Verb == control.Apply {
 		complete.Verb = control.Create

@@ -9,7 +9,6 @@ import (
 	"sync/atomic"
 
 	"weida/broker/control"
-	"weida/broker/internal/declare"
 	"weida/broker/internal/httpapi"
 	"weida/broker/wire"
 	"weida/internal/admin/status"
@@ -23,7 +22,6 @@ type resourceRoutes struct {
 	parsing sync.Mutex   // held while a large body is parsed
 	watches atomic.Int64 // that are open
 
-	policies declare.PolicyCache
 }
 
 var (

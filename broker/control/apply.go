@@ -19,6 +19,18 @@ func (s *State) mutate(m *Mutation, rules int) Result {
 	if m.Kind == KindNode {
 		return s.mutateNode(m)
 	}
+	switch {
+	case !s.computesPolicies():
+	case m.Queue != nil:
+		return s.mutateQueue(m)
+	case m.Exchange != nil:
+		return s.mutateDeclaredExchange(m)
+	}
+	return s.mutateValid(m)
+}
+
+// mutateValid applies a valid mutation of any kind but a node.
+func (s *State) mutateValid(m *Mutation) Result {
 	m = s.keepInherited(s.keepDeclared(m), m)
 	tooEarly := m.CheckVersion(s.ClusterVersion())
 	switch unplaced := unplacedRules(m.Kind); {
@@ -214,6 +226,7 @@ func (s *State) markDeleted(m *Mutation, o object) bool {
 		o.meta.DrainUntil = until
 	} else {
 		o.meta.DeletionTimestamp, o.meta.DrainUntil = m.At, until
+		delete(s.declared, o.meta.UID)
 		o.status.Phase = Deleting
 		o.status.Conditions = []Condition{draining}
 		if o.queue == nil {

@@ -20,6 +20,10 @@ var (
 		func(s *ClientSpec) *bool { return &s.SeesStatus })
 )
 
+// IsRabbitMQUser reports whether the client stands for a user of RabbitMQ. Its permission publish on exchanges is then
+// that user's write, which also lets it make the queues and exchanges of those names the targets of bindings.
+func (s *ClientSpec) IsRabbitMQUser() bool { return s.Definition != "" }
+
 // replacedPasswordsField has a text for each of a spec's passwords, which precede it.
 var replacedPasswordsField = specField[ClientSpec]{
 	tag: 141,

@@ -16,6 +16,8 @@ type ClientTable struct {
 	byKey   map[string]*Client
 	byToken map[string]*Client // by hash
 	version uint64
+	// bindsByPublish is set from feature.BindsByPublish on; see bindingDenial.
+	bindsByPublish bool
 }
 
 // ClientsOf returns a registry's clients. The table changes with the state.

@@ -51,11 +51,7 @@ var settings = func() (list []setting) {
 		}
 	}
 	for _, paths := range rows {
-		s := setting{paths: paths}
-		for _, path := range paths {
-			s.fields = append(s.fields, policyfield.At[QueueSpec](path))
-		}
-		list = append(list, s)
+		list = append(list, settingAt(paths...))
 	}
 	return list
 }()

@@ -69,7 +69,7 @@ func (s *State) reviewDefaultRoutes(queues queueTable, res *Result) {
 		if !q.hasExchangeFromDefaults() {
 			continue
 		}
-		route := q.Spec.Delivery.exchangeRoute()
+		route := s.declaredQueue(q).Spec.Delivery.exchangeRoute()
 		if reached[route] == nil {
 			reached[route] = s.exchanges.reachedBy(route)
 		}
@@ -80,7 +80,10 @@ func (s *State) reviewDefaultRoutes(queues queueTable, res *Result) {
 	slices.SortFunc(returning, func(a, b *Queue) int { return cmp.Compare(a.Metadata.UID, b.Metadata.UID) })
 	var changed []uint64
 	for _, q := range returning {
-		if q.Metadata.DeletionTimestamp == 0 && q.leaveOutRemovals() {
+		s.stripPolicies(q)
+		leavesOut := q.Metadata.DeletionTimestamp == 0 && q.leaveOutRemovals()
+		s.addPolicies(q)
+		if leavesOut {
 			q.Metadata.Generation++
 			s.history.bumpVersion(q.object())
 			changed = append(changed, q.Metadata.UID)

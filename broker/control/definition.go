@@ -15,8 +15,7 @@ const (
 	definitionValueMax = 16 << 10 // bytes
 )
 
-// Definition is a virtual host or a policy as it was written through RabbitMQ's management API. That API reads it back.
-// Other resources have its effect, except for the default queue type of a virtual host.
+// Definition is a virtual host or a policy of RabbitMQ, as its management API or an import has written it.
 type Definition struct {
 	Kind     Kind           `json:"kind"`
 	Metadata Metadata       `json:"metadata"`
@@ -26,8 +25,7 @@ type Definition struct {
 
 // DefinitionSpec is one of RabbitMQ's objects. No two have the same Type, VirtualHost and Name.
 type DefinitionSpec struct {
-	// Type is "vhost", "policy" or "operator-policy". "imported-defaults" marks QueueDefaults that an import has made of
-	// policies. "pending-policies" suspends the host's policies until all of a file are stored.
+	// Type is "vhost", "policy" or "operator-policy". Two more are from release 0.7.0; see markType.
 	Type        string `json:"type"`
 	VirtualHost string `json:"virtualHost"`
 	// Name is that of a policy.
@@ -36,7 +34,7 @@ type DefinitionSpec struct {
 	Value string `json:"value"`
 }
 
-var namedDefinitionTypes = []string{"policy", "operator-policy", "imported-defaults", "pending-policies"}
+var namedDefinitionTypes = []string{"policy", "operator-policy", markType, pendingType}
 
 func (s *DefinitionSpec) validate(refuse refuseField) *Error {
 	isHost := s.Type == routing.HostDefinition

@@ -5,7 +5,9 @@ import (
 	"slices"
 	"strings"
 
+	"weida/internal/cluster/feature"
 	"weida/internal/protocol/routing"
+	"weida/internal/varint"
 )
 
 // ExchangePermissions are a client's rights on exchanges. An entry is an exchange's name, or a prefix followed by "*".
@@ -34,6 +36,7 @@ func (t *ClientTable) bindingDenial(name string, b routing.Binding) string {
 	case c.Spec.Role == AdminRole:
 	case !Covers(c.Spec.Exchanges.Consume, b.Source.Name):
 		return "lacks the permission consume on the source exchange"
+	case t.bindsByPublish && c.Spec.IsRabbitMQUser() && Covers(c.Spec.Exchanges.Publish, b.Target.Name):
 	case b.Target.Exchange && !Covers(c.Spec.Exchanges.Admin, b.Target.Name):
 		return "lacks the permission admin on the target exchange"
 	case !b.Target.Exchange && !Covers(c.Spec.Admin, b.Target.Name):
@@ -85,7 +88,22 @@ func bindingRights(c *Client) string {
 	if c == nil || c.Spec.Role != AdminRole && len(c.Spec.Exchanges.Consume) == 0 {
 		return ""
 	}
-	return string(appendTexts(c.Spec.Exchanges.append(appendText(nil, c.Spec.Role)), c.Spec.Admin))
+	role := varint.AppendBool(appendText(nil, c.Spec.Role), c.Spec.IsRabbitMQUser())
+	return string(appendTexts(c.Spec.Exchanges.append(role), c.Spec.Admin))
+}
+
+// allowBindsByPublish puts feature.BindsByPublish into effect, if the cluster has reached it.
+func (s *State) allowBindsByPublish() {
+	if s.clients.bindsByPublish || s.ClusterVersion() < feature.BindsByPublish {
+		return
+	}
+	s.clients.bindsByPublish = true
+	for _, c := range s.clients.List() {
+		if c.Spec.IsRabbitMQUser() && s.exchanges.routes.Len() > 0 {
+			s.exchanges.routes.Review(c.Metadata.Name, s.clients.suspends)
+			s.exchanges.routes.SetVersion(s.version)
+		}
+	}
 }
 
 // WhyNotRouting returns why a binding of RoutesOf routes nothing, or "" if it routes.

@@ -42,16 +42,24 @@ func (h *history) record(e Event, o object) {
 // end finishes an entry. Several changes to one resource are merged: the last state wins, and an Added stays an Added.
 func (h *history) end() {
 	var list []Change
-	index := make(map[uint64]int) // in list, by uid
+	type resource struct {
+		uid  uint64
+		name string // of a definition, because one entry can make several
+	}
+	index := make(map[resource]int) // in list
 	for _, c := range h.fresh {
-		if at, ok := index[c.UID]; ok {
+		key := resource{uid: c.UID}
+		if c.Kind == KindDefinition {
+			key.name = c.Name
+		}
+		if at, ok := index[key]; ok {
 			if c.Event == Modified {
 				c.Event = list[at].Event
 			}
 			list[at] = c
 			continue
 		}
-		index[c.UID] = len(list)
+		index[key] = len(list)
 		list = append(list, c)
 	}
 	clear(h.fresh)

@@ -39,7 +39,7 @@ func (s *State) isRestricted(setter string) bool {
 // policy ends.
 func (m *Mutation) keepsOwnRoute(q *Queue) bool {
 	return sameDeadLetterRoute(&q.Spec.Delivery, &m.Queue.Delivery) ||
-		strings.Contains(q.Spec.Policies+m.Queue.Policies, deadLetterKeyOfPolicies)
+		strings.Contains(q.Spec.Policies+m.Queue.Policies, keyExchange)
 }
 
 // inherits reports whether a mutation can pass the route of a restricted client to an admin. q may be nil.

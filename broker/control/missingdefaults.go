@@ -99,7 +99,7 @@ func (s *State) DefaultsWarning(m *Mutation) string {
 	case m.Queue == nil || (m.Defaults != nil && (m.Defaults.Restored != nil || old != nil)):
 		return ""
 	case old != nil:
-		return old.lostDefaults(m.Queue)
+		return s.declaredQueue(old).lostDefaults(new(s.declareOf(m).Spec))
 	}
 	d, why := s.defaults.matching(m.Name), s.whyNoDefaults(m.Name, m.Queue)
 	if why == "" && m.Defaults == nil {

@@ -161,7 +161,7 @@ var unplacedKinds = []kindRules{
 		noDrain:    "a definition holds no messages and is deleted at once, so it takes no drain deadline",
 		wrongShape: "a change of a definition carries its spec, and its deletion carries none",
 		validate:   func(m *Mutation, refuse refuseField) *Error { return m.Definition.validate(refuse) },
-		mutate:     func(s *State, m *Mutation) Result { return s.definitions.mutate(m, &s.history) },
+		mutate:     (*State).mutateDefinition,
 	},
 }
 

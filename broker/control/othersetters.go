@@ -109,7 +109,7 @@ func (s *State) StoppedBy(client string, spec *ClientSpec) (bindings []routing.B
 
 // with returns the names of a table in which an existing client has another spec, or is revoked if that is nil.
 func (t *ClientTable) with(client string, spec *ClientSpec) ClientTable {
-	after := ClientTable{byName: maps.Clone(t.byName)}
+	after := ClientTable{byName: maps.Clone(t.byName), bindsByPublish: t.bindsByPublish}
 	if delete(after.byName, client); spec != nil {
 		after.byName[client] = newClient(t.byName[client].Metadata, spec.WithDefaults())
 	}

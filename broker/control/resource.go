@@ -94,7 +94,7 @@ type QueueSpec struct {
 	// DeclaredArguments is the JSON of the flags and arguments that RabbitMQ's management API reads back. An apply without
 	// it keeps it. It needs cluster version 11.
 	DeclaredArguments string `json:"declaredArguments,omitzero"`
-	// Policies is the JSON of what RabbitMQ's policies have changed in this spec. It needs cluster version 11.
+	// Policies is the JSON of a PolicyRecord. It needs cluster version 11.
 	Policies string `json:"policies,omitzero"`
 }
 

@@ -20,7 +20,9 @@ const (
 )
 
 // Snapshot encodes the whole registry. The same state gives the same bytes.
-func (s *State) Snapshot() []byte {
+func (s *State) Snapshot() []byte { return s.withDeclaredSpecs().encode() }
+
+func (s *State) encode() []byte {
 	b := []byte{unraisedSnapshotVersion}
 	if s.ClusterVersion() > FirstClusterVersion {
 		b = varint.Append([]byte{snapshotVersion}, uint64(s.clusterVersion))
@@ -88,6 +90,8 @@ func Restore(b []byte) (*State, error) {
 	if err != nil {
 		return nil, fmt.Errorf("control: snapshot: %w", err)
 	}
+	s.restorePolicies()
+	s.allowBindsByPublish()
 	for _, q := range s.queues { // only now is it known which are exclusive
 		s.placements.loads.count(q.object(), 1)
 	}
@@ -198,7 +202,7 @@ func (d *decoder) check(s *State, k Kind, m *Metadata, st *Status, last, specFla
 		why = "a name " + flaw(m.Name, 1, NameMax)
 	case m.Name <= last:
 		why = "names out of order"
-	case m.UID == 0 || known:
+	case m.UID == 0 || (known && k != KindDefinition): // the entry of a queue can make policies
 		why = "uid is zero or duplicate"
 	case m.ResourceVersion < m.UID || m.ResourceVersion > s.version:
 		why = "version is below the uid or beyond the log"

@@ -45,11 +45,14 @@ type State struct {
 
 	definitions definitionTable
 
+	declared map[uint64]QueueSpec // by uid, of the queues that have a policy; see policystate.go
+
 	otherSetters map[uint64][]string // by the uid of a queue or a connector; see othersetters.go
 
 	// These are derived, and not in snapshots.
 	names       map[uint64]named // every queue, connector and node by uid
 	deadLetters deadLetterIndex
+	policies    policySet
 	history     history
 }
 

@@ -179,7 +179,7 @@ func (s *State) returnsDeadLetters(name string, p *DeliveryPolicy) bool {
 
 // refill returns what the present defaults make of an existing queue. Its replicas never decrease.
 func (s *State) refill(q *Queue) (QueueSpec, *TakenDefaults) {
-	spec, taken := s.fill(q.Metadata.Name, unfilled(q.OwnSpec()), q.taken().Kept)
+	spec, taken := s.fill(q.Metadata.Name, unfilled(s.declaredQueue(q).OwnSpec()), q.taken().Kept)
 	return spec.WithDefaults(), taken
 }
 
@@ -199,6 +199,7 @@ func (s *State) OutdatedQueues() (list []OutdatedQueue) {
 		if q.Metadata.DeletionTimestamp != 0 || !s.takesDefaults(name, &q.Spec) {
 			continue
 		}
+		q = s.declaredQueue(q)
 		if spec, taken := s.refill(q); valuesOf(&spec) != valuesOf(&q.Spec) {
 			list = append(list, OutdatedQueue{name, q.clone().Spec, spec, taken, q.Metadata.ResourceVersion})
 		}
@@ -261,6 +262,9 @@ func (s *State) replicasForDefaultSources(name string) (replicas int) {
 // the queue's Status.Defaults after the mutation.
 func (s *State) admitDeadLetters(m *Mutation, taken *TakenDefaults) *Error {
 	spec, sources := *m.Queue, s.DeadLetterSources(m.Name)
+	sources = slices.DeleteFunc(sources, func(source string) bool { // a policy never makes a declare fail either
+		return s.declaredQueue(s.queues[source]).Spec.Delivery.DeadLetterQueue != m.Name
+	})
 	old, replicas := s.queues[m.Name], max(spec.Replicas, 1)
 	fromDefaults := func(source string) bool { return s.queues[source].Status.Defaults.dependsOnDefaults() }
 	if s.ClusterVersion() >= feature.KeptDefaultRoutes {

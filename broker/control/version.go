@@ -82,6 +82,10 @@ func (m *Mutation) CheckVersion(clusterVersion uint32) *Error {
 		r.add(e.DeclaredArguments != "", fieldDeclaredArguments+" needs", feature.DeclaredArguments)
 	}
 	r.add(m.Issuer.firstSetting() != "", m.Issuer.firstSetting()+" needs", feature.IssuerSettings)
+	if d := m.Definition; d != nil && d.IsPolicy() {
+		value := parseJSON[PolicyValue](d.Value)
+		r.add(value.Imported || value.PartOf != "", "the policies of an import need", feature.ComputedPolicies)
+	}
 	r.add(m.IgnoreQuotas, "quotas need", feature.Quotas)
 	r.add(len(m.AbsentNodes) > 0, "absent nodes need", feature.AbsentNodes)
 	r.add(m.CutHistory, "cutting history needs", feature.History)
@@ -128,8 +132,16 @@ func (s *State) raise(c *Raise) Result {
 	if c.New && s.ClusterVersion() == FirstClusterVersion {
 		s.placements.policy.RepairAfter = repairAfterDefault
 	}
+	converts := !s.computesPolicies() && c.To >= feature.ComputedPolicies
 	s.clusterVersion = c.To
-	return Result{Changed: true}
+	s.allowBindsByPublish()
+	res := Result{Changed: true}
+	if converts {
+		if changed := s.convertPolicies(); changed != nil {
+			res.otherQueues = &changed
+		}
+	}
+	return res
 }
 
 func (c *Raise) append(b []byte) []byte {

@@ -29,14 +29,10 @@ func hostFlaw(host, noun, name string) string {
 	return fmt.Sprintf(`%.80q: use "/", or the part of the %s's name before a "/"`, host, noun)
 }
 
-// deadLetterKeyOfPolicies is the key of a policy, and the end of an argument's name, that gives a dead-letter route.
-const deadLetterKeyOfPolicies = "dead-letter-exchange"
-
 // deadLetterHost returns the virtual host that a queue's dead letters must not leave, or "". A route from RabbitMQ's
 // management API or from a policy has one, because its setter is an admin or nobody.
 func (s *QueueSpec) deadLetterHost() string {
-	const key = deadLetterKeyOfPolicies
-	if strings.Contains(s.DeclaredArguments, key) || strings.Contains(s.Policies, key) {
+	if strings.Contains(s.DeclaredArguments, keyExchange) || strings.Contains(s.Policies, keyExchange) {
 		return s.VirtualHost
 	}
 	return ""

@@ -11,10 +11,11 @@ type expiries struct {
 	published      publishTimes
 	firstPublished publishTimes // of restored messages; see keepAge
 	ttlSince       uint64       // the queue time at which the policy last went from no time to live to one
+	spared         spared
 }
 
 func (e *expiries) freeze() expiries {
-	return expiries{e.running.freeze(), e.paused.freeze(), e.published, e.firstPublished, e.ttlSince}
+	return expiries{e.running.freeze(), e.paused.freeze(), e.published, e.firstPublished, e.ttlSince, e.spared}
 }
 
 func (e *expiries) pause(offset uint64) {

@@ -455,6 +455,7 @@ var snapshotFields = []snapshotField{
 	{72, "origin of the history", func(s *State, a addValue) { s.history.writeOrigins(a) }, (*Restorer).historyOrigin},
 	{80, "schedule times", func(s *State, a addValue) { s.backlog.schedule.writeTimes(a) }, (*Restorer).scheduleTimes},
 	{81, "schedule", func(s *State, a addValue) { s.backlog.schedule.writeColumns(a) }, (*Restorer).scheduleColumn},
+	{90, "spared messages", func(s *State, a addValue) { s.expiries.spared.write(a) }, (*Restorer).spared},
 }
 
 // ClusterVersion returns a cluster version that the commands which produced this state must have reached.
@@ -465,6 +466,8 @@ func (s *State) ClusterVersion() uint32 {
 // fieldsVersion is ClusterVersion without the added fields of the policy. Its cases are in descending order of version.
 func (s *State) fieldsVersion() uint32 {
 	switch {
+	case s.expiries.spared.end != 0:
+		return feature.ComputedPolicies
 	case s.HasScheduled() || s.backlog.schedule.hasTimes() || s.moves.stamp.Delays ||
 		slices.ContainsFunc(s.moves.parked, func(p parkedMove) bool { return p.stamp.Delays }):
 		return feature.DelayedExchanges

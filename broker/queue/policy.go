@@ -2,6 +2,7 @@ package queue
 
 import (
 	"weida/broker/internal/extension"
+	"weida/internal/cluster/feature"
 	"weida/internal/cluster/policyfield"
 	"weida/internal/varint"
 )
@@ -37,6 +38,8 @@ type Policy struct {
 	// FailedRetryDelay replaces the backoff by a delay for each failed attempt. ReturnedRetryDelay is the same for a
 	// withdrawal of a message that was seen, and applies at least once. Neither grows beyond MaxRetryDelay.
 	FailedRetryDelay, ReturnedRetryDelay, MaxRetryDelay uint64
+	// SparesPresent keeps a lower TTL from the messages that are present; see expiries_spared.go.
+	SparesPresent bool
 }
 
 // addedPolicyFields lists the fields of Policy that its fixed layout lacks. A row gives a field its encoding in
@@ -51,7 +54,7 @@ var addedPolicyFields = func() extension.Numbers[Policy] {
 	for _, f := range policyfield.All {
 		list = append(list, extension.NumberAt[Policy](extension.Tag(f.PolicyTag), f.Name(), f.Version))
 	}
-	return list
+	return append(list, extension.NumberAt[Policy](90, "sparesPresent", feature.ComputedPolicies))
 }()
 
 // Policy returns what the last SetPolicy set.
@@ -64,6 +67,7 @@ func (s *State) setPolicy(p Policy) {
 	if s.policy.TTL == 0 && p.TTL != 0 {
 		s.expiries.ttlSince = s.clock.now
 	}
+	s.spare(&p)
 	before := s.policy
 	s.policy = p
 	s.backlog.readyBytes = readyBytes{}

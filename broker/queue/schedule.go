@@ -297,10 +297,14 @@ func (s *State) putBackScheduled(offset uint64) {
 
 // expiryByPolicy returns when a message outlives the policy's time to live. It must not be waiting.
 func (s *State) expiryByPolicy(offset uint64) uint64 {
-	if at, ok := s.backlog.schedule.arrivals.get(offset); ok {
-		return max(at+min(s.policy.TTL, durationMax), ageOffset) - ageOffset
+	ttl := s.ttlOf(offset)
+	if ttl == math.MaxUint64 {
+		return math.MaxUint64
 	}
-	return s.expiries.byPolicy(offset, s.policy.TTL, s.clock.now)
+	if at, ok := s.backlog.schedule.arrivals.get(offset); ok {
+		return max(at+min(ttl, durationMax), ageOffset) - ageOffset
+	}
+	return s.expiries.byPolicy(offset, ttl, s.clock.now)
 }
 
 // nextScheduledExpiry is nextExpiryByPolicy for the messages in the lines.

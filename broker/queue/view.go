@@ -62,6 +62,8 @@ type Message struct {
 	// Scheduled is nil unless the message was published with Command.Scheduled and is not dead. It then points to the
 	// due time, and Published is when the message has arrived or will arrive.
 	Scheduled *int64
+	// Spared says that the message is from before the policy's time to live; see Policy.SparesPresent.
+	Spared bool
 }
 
 // Remaining returns what is left of the message's delay and of its own time to live at a queue time, in milliseconds.
@@ -128,6 +130,7 @@ func (s *State) describe(offset uint64, m message) Message {
 		Producer: s.producers.named(m.slot), Published: e.published.of(offset, s.clock.now), Expires: e.of(offset),
 	}
 	msg.TrustedOrigin, msg.Age = b.hasTrustedOrigin(offset, msg.Producer), e.ageAt(offset, msg.Published)
+	msg.Spared = offset < e.spared.end
 	if offset >= b.cursor {
 		return msg
 	}

@@ -24,9 +24,8 @@ func newImportRabbitMQ() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "rabbitmq FILE|-",
 		Short: "print manifests for RabbitMQ's definitions export",
-		Long: "Prints manifests for the queues, exchanges, bindings and users in the output of\n" +
-			"`rabbitmqctl export_definitions`, with its policies applied. It changes nothing, and only --prune needs a\n" +
-			"cluster.\n\n" +
+		Long: "Prints manifests for the virtual hosts, policies, queues, exchanges, bindings and users in the output of\n" +
+			"`rabbitmqctl export_definitions`. It changes nothing, and only --prune needs a cluster.\n\n" +
 			"Standard error names all that is not carried over. No client gets a permission that its user lacks.\n" +
 			"With --passwords the users keep their passwords. Without it, `client token add NAME` prints a client's AMQP\n" +
 			"password after the apply.\n\n" +
@@ -43,10 +42,9 @@ func newImportRabbitMQ() *cobra.Command {
 		"may use every name")
 	f.BoolVar(&o.KeepArguments, "keep-arguments", false, "let a queue's arguments win over policies")
 	f.BoolVar(&o.Passwords, "passwords", false, "carry over the users' passwords, as slow hashes; never that of guest")
-	f.BoolVar(&o.TagsAndLimits, "tags-and-limits", false, "carry over the tags administrator and monitoring as the "+
-		"roles admin and viewer, and the users' limits of connections")
-	f.BoolVar(&o.Declared, "declared-arguments", true, "record each resource's arguments and policies for RabbitMQ's "+
-		"management API; use =false below cluster version 11")
+	f.BoolVar(&o.TagsAndLimits, "tags-and-limits", false, "carry over the tag policymaker, the tags administrator and "+
+		"monitoring as the roles admin and viewer, and the users' limits of connections")
+	f.BoolVar(&o.Declared, "declared-arguments", true, "record each resource's arguments for RabbitMQ's management API")
 	f.BoolVar(&o.Prune, "prune", false, "read the cluster's clients, and take the access away from the imported ones "+
 		"that the file lacks")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"slices"
@@ -44,7 +45,11 @@ func newInit() *cobra.Command {
 	})
 	cmd.Flags().BoolVar(&layout.AMQP, "amqp", false, "give each node an AMQP listener, which is on 5671 if PORT is 7443")
 	cmd.Flags().BoolVar(&layout.Redo, "redo", false, "let each node confirm the messages of many queues with one write")
+	cmd.Flags().BoolVar(&layout.RabbitMQAPI, "rabbitmq-api", false, "serve RabbitMQ's management API on the https port")
 	return runWithOutput(cmd, func(args []string, asJSON bool) error {
+		if layout.RabbitMQAPI && layout.HTTPS.Off && !layout.Loopback {
+			return errors.New("--rabbitmq-api needs the https port or --loopback-admin; leave out --no-https")
+		}
 		write := setup.Init
 		if cmd.Flags().Changed("restore") {
 			write = func(l *setup.Layout, args []string) (setup.Cluster, error) { return setup.InitRestored(l, *kept, args) }
@@ -55,7 +60,7 @@ func newInit() *cobra.Command {
 		}
 		if written.Cluster != "" && slices.ContainsFunc(written.Nodes, func(n setup.Node) bool { return !n.NewKey }) {
 			warnOfFlags(cmd, "on a node whose folder was kept", "data", "loopback-admin", "no-https", "https-port",
-				"https-name", "zones", "amqp", "redo")
+				"https-name", "zones", "amqp", "redo", "rabbitmq-api")
 		}
 		printWarnings(written.Warnings)
 		return printResult(written, nil, asJSON, printWritten)

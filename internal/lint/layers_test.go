@@ -78,7 +78,7 @@ var layerTable = []layer{
 	{
 		"broker/control",
 		"broker/control broker/internal/extension internal/cluster/placement internal/protocol/routing " +
-			"internal/protocol/password internal/text/duration internal/text/shell internal/varint",
+			"internal/protocol/password internal/text/duration internal/text/pattern internal/text/shell internal/varint",
 		"", system,
 	},
 	{"internal/cluster/kinds", "broker/control", "", system},

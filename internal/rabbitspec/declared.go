@@ -13,17 +13,6 @@ import (
 
 // This file goes from a spec back to RabbitMQ's terms.
 
-// TypeOf returns the type of queue whose behaviour a spec has.
-func TypeOf(s *control.QueueSpec) string {
-	switch {
-	case s.Stream:
-		return Stream
-	case s.OmitDeliveryCount || s.Durability != control.Flushed || s.Lifetime.AutoDelete:
-		return "classic"
-	}
-	return "quorum"
-}
-
 // AppendQueue appends the arguments that have the effect of a spec in the virtual host with a prefix.
 func (list Arguments) AppendQueue(s *control.QueueSpec, prefix string) Arguments {
 	text := func(name, value string, stated bool) {
@@ -39,9 +28,9 @@ func (list Arguments) AppendQueue(s *control.QueueSpec, prefix string) Arguments
 	positive := func(name string, value uint64) { number(name, value, value > 0) }
 	ms := func(d control.Duration) uint64 { return uint64(time.Duration(d).Milliseconds()) }
 
-	text(QueueType, TypeOf(s), true)
+	text(QueueType, s.RabbitMQType(), true)
 	if s.Stream {
-		text(maxAge, formatAge(time.Duration(s.History.Age)), s.History.Age > 0)
+		text(maxAge, control.FormatAge(time.Duration(s.History.Age)), s.History.Age > 0)
 		positive("x-max-length-bytes", s.History.Bytes)
 		return list
 	}
@@ -71,16 +60,6 @@ func (list Arguments) AppendQueue(s *control.QueueSpec, prefix string) Arguments
 	text(DeadLetterExchange, exchange, p.KeepsDeadLetters())
 	text(DeadLetterKey, key, fixed)
 	return append(list, retryArguments(s)...)
-}
-
-// formatAge undoes ParseAge, with days as the largest unit. It rounds up to a second.
-func formatAge(age time.Duration) string {
-	for _, unit := range []string{"D", "h", "m"} {
-		if age%ageUnits[unit] == 0 {
-			return strconv.FormatInt(int64(age/ageUnits[unit]), 10) + unit
-		}
-	}
-	return strconv.FormatInt(int64((age+time.Second-1)/time.Second), 10) + "s"
 }
 
 // ExchangeArguments returns the arguments that have the effect of a spec in the virtual host with a prefix.

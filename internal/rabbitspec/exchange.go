@@ -108,6 +108,24 @@ func Typed(typ control.ExchangeType, arguments Arguments) (control.Binding, erro
 	return b, nil
 }
 
+// WithStatedMatch returns the second form of a binding whose arguments state the default of x-match. That form has
+// x-match among its headers, so it is another binding than one without the argument, as in RabbitMQ. Both forms route
+// alike, because a binding that matches all headers ignores those that begin with x-.
+func WithStatedMatch(b control.Binding, arguments Arguments) (_ control.Binding, differs bool) {
+	const match = "x-match"
+	if a, _ := arguments.Get(match); a.Text != routing.MatchAll || b.Headers[match] != "" {
+		return b, false
+	}
+	stated, _ := Typed(control.ExchangeDirect, arguments) // only a headers exchange refuses arguments
+	if stated.Headers[match] == "" {                      // a digest stands for the arguments
+		return b, false
+	}
+	b.Headers = stated.Headers
+	b.Types = stated.Types
+	b.Exact = false
+	return b, true
+}
+
 // digestArgument stands for the arguments of a binding that the registry cannot hold.
 const digestArgument = "x-weida-arguments-sha256"
 

@@ -6,8 +6,6 @@ import (
 	"maps"
 	"math"
 	"slices"
-	"strconv"
-	"time"
 
 	"weida/broker/control"
 	"weida/internal/cluster/feature"
@@ -16,13 +14,7 @@ import (
 // Stream is the value of QueueType for a stream.
 const Stream = "stream"
 
-// AgeForm describes what ParseAge reads.
-const AgeForm = "an age such as 7D, with the unit Y, M, D, h, m or s"
-
-const (
-	maxAge = "x-max-age"
-	day    = 24 * time.Hour
-)
+const maxAge = "x-max-age"
 
 // NoQueueType stands in AcceptedArguments for the declare of a stream that states no type. RabbitMQ takes that in a
 // virtual host whose default type is the stream.
@@ -50,24 +42,9 @@ var streamRules = map[string]rule{
 // StreamArguments is QueueArguments for a stream.
 func StreamArguments() []string { return slices.Sorted(maps.Keys(streamRules)) }
 
-var ageUnits = map[string]time.Duration{
-	"Y": 365 * day, "M": 30 * day, "D": day, "h": time.Hour, "m": time.Minute, "s": time.Second,
-}
-
-// ParseAge reads a positive number with one unit. An age that no time.Duration can hold becomes about the longest one.
-func ParseAge(text string) (_ time.Duration, valid bool) {
-	last := max(len(text)-1, 0)
-	unit := ageUnits[text[last:]]
-	n, err := strconv.ParseUint(text[:last], 10, 64)
-	if err != nil || n == 0 || unit == 0 {
-		return 0, false
-	}
-	return time.Duration(min(n, uint64(math.MaxInt64/unit))) * unit, true
-}
-
 func checkAge(a Argument) error {
-	if _, valid := ParseAge(a.Text); !valid {
-		return errors.New("it must be " + AgeForm)
+	if _, valid := control.ParseAge(a.Text); !valid {
+		return errors.New("it must be " + control.AgeForm)
 	}
 	return nil
 }
@@ -90,7 +67,7 @@ func (q Queue) For(have *control.QueueSpec) Queue {
 func (q Queue) completeStream(spec control.QueueSpec) (control.QueueSpec, error) {
 	spec.Stream = true
 	stated, _ := q.Arguments.Get(maxAge)
-	if age, _ := ParseAge(stated.Text); age.Milliseconds() <= feature.LongTimeMaxMS {
+	if age, _ := control.ParseAge(stated.Text); age.Milliseconds() <= feature.LongTimeMaxMS {
 		spec.History.Age = control.Duration(age)
 	}
 	switch {

@@ -13,6 +13,7 @@ func streamWith(arguments ...Argument) Queue {
 }
 
 func TestStreamArgumentsAreMapped(t *testing.T) {
+	const day = 24 * time.Hour
 	for text, age := range map[string]time.Duration{
 		"1Y": 365 * day, "2M": 60 * day, "7D": 168 * time.Hour, "3h": 3 * time.Hour, "2m": 2 * time.Minute,
 		"1s": time.Second, "11Y": 0, "99999999999Y": 0,
@@ -37,7 +38,7 @@ func TestStreamArgumentsAreMapped(t *testing.T) {
 func TestStreamArgumentsAreRefused(t *testing.T) {
 	typed := streamWith().Arguments
 	for part, list := range map[string][]Queue{
-		AgeForm: {
+		control.AgeForm: {
 			streamWith(textField(maxAge, "")), streamWith(textField(maxAge, "0s")), streamWith(textField(maxAge, "1h30m")),
 			streamWith(textField(maxAge, "-1s")), streamWith(intField(maxAge, 5)),
 		},

@@ -123,12 +123,13 @@ func principalOf(c *control.Client) (Principal, bool) {
 	}
 	return Principal{
 		Key: key, Name: c.Metadata.Name, Role: endpoint.Role(c.Spec.Role), Owner: OwnerOf(c.Metadata.Name),
-		Permissions: Permissions{Publish: c.Spec.Publish, Consume: c.Spec.Consume, Admin: c.Spec.Admin},
-		Exchanges:   Permissions(c.Spec.Exchanges),
-		Monitors:    c.Spec.SeesStatus,
-		Limits:      c.Spec.Limits.OrNone(),
-		Tokens:      c.Spec.Tokens,
-		Passwords:   c.Spec.Passwords,
+		Permissions:  Permissions{Publish: c.Spec.Publish, Consume: c.Spec.Consume, Admin: c.Spec.Admin},
+		Exchanges:    Permissions(c.Spec.Exchanges),
+		RabbitMQUser: c.Spec.IsRabbitMQUser(),
+		Monitors:     c.Spec.SeesStatus,
+		Limits:       c.Spec.Limits.OrNone(),
+		Tokens:       c.Spec.Tokens,
+		Passwords:    c.Spec.Passwords,
 	}, err == nil
 }
 

@@ -44,6 +44,8 @@ type Principal struct {
 	Exchanges Permissions
 	// Monitors lets the role client see all that a viewer sees.
 	Monitors bool
+	// RabbitMQUser is control.ClientSpec.IsRabbitMQUser.
+	RabbitMQUser bool
 	// Limits are those of a Client resource.
 	Limits control.ClientLimits
 	// Tokens are the bearer tokens of a Client resource.
@@ -93,6 +95,11 @@ func (p Principal) May(a Action, queue string) bool {
 // it, deletes it, or makes it the target of a binding.
 func (p Principal) MayExchange(a Action, exchange string) bool {
 	return p.IsAdmin() || p.Role == endpoint.RoleClient && p.Exchanges.allow(a, exchange)
+}
+
+// MayBindByPublish reports whether the principal may bind a queue or an exchange without the permission admin on it.
+func (p Principal) MayBindByPublish(target string) bool {
+	return p.RabbitMQUser && p.MayExchange(Publish, target) && !routing.IsReplyQueue(target)
 }
 
 func (p Permissions) allow(a Action, name string) bool {

@@ -7,10 +7,10 @@ import (
 	"unicode/utf8"
 
 	"weida/broker/client"
+	"weida/broker/control"
 	"weida/broker/internal/amqp/frame"
 	"weida/broker/internal/amqp/properties"
 	"weida/broker/wire"
-	"weida/internal/rabbitspec"
 )
 
 // The arguments of a reader's basic.consume, and the headers of its messages.
@@ -43,7 +43,7 @@ func readOptionsOf(arguments frame.Table) (client.ReadOptions, error) {
 	if v, stated := arguments.Get(streamOffset); stated {
 		var valid bool
 		if o.From, valid = startOf(v); !valid {
-			return o, badArgument(streamOffset, v, "first, last, next, an integer, a timestamp or "+rabbitspec.AgeForm)
+			return o, badArgument(streamOffset, v, "first, last, next, an integer, a timestamp or "+control.AgeForm)
 		}
 	}
 	if v, stated := arguments.Get(readerName); stated {
@@ -71,7 +71,7 @@ func startOf(v frame.Value) (_ wire.Start, valid bool) {
 		start, err := client.ParseStart(text)
 		return start, err == nil
 	default:
-		age, ok := rabbitspec.ParseAge(text)
+		age, ok := control.ParseAge(text)
 		return wire.Start{Kind: wire.StartAgo, Value: uint64(age / time.Millisecond)}, ok
 	}
 }

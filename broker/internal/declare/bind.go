@@ -20,7 +20,7 @@ type Binding struct {
 	Key            string
 	Arguments      rabbitspec.Arguments
 	Remove         bool
-	// AsWritten keeps the argument x-match even if it has its default, so that the binding reads back with it.
+	// AsWritten keeps the argument x-match with its default, even if a binding without it is stored.
 	AsWritten bool
 }
 
@@ -57,7 +57,9 @@ func (s *Scope) bindingOf(ctx context.Context, r Binding) (source string, b cont
 		b.Queue = q.Metadata.Name
 	}
 	b = s.storedForm(source, b, r)
-	if stated, differs := withStatedMatch(b, r); differs && (r.AsWritten || s.isStored(source, stated)) {
+	stated, differs := rabbitspec.WithStatedMatch(b, r.Arguments)
+	isNew := differs && s.MayChange && s.Reached(feature.TypedBindings) && !s.isStored(source, b)
+	if differs && (r.AsWritten || s.isStored(source, stated) || isNew) {
 		b = stated
 	}
 	return source, b, cmp.Or(err, invalid((&control.Bind{Exchange: source, Bindings: []control.Binding{b}}).Validate()))
@@ -178,7 +180,7 @@ func (s *Scope) createStandardSource(ctx context.Context, local string, b contro
 	name := s.Prefix + local
 	who, _ := s.Caller().Principal() // an error comes with the zero Principal
 	mayTarget := b.Queue != "" && who.May(access.Admin, b.Queue) ||
-		b.Exchange != "" && who.MayExchange(access.Admin, b.Exchange)
+		b.Exchange != "" && who.MayExchange(access.Admin, b.Exchange) || who.MayBindByPublish(cmp.Or(b.Queue, b.Exchange))
 	if !mayTarget || !who.MayExchange(access.Consume, name) {
 		return nil
 	}
@@ -233,7 +235,7 @@ func (s *Scope) removeBinding(ctx context.Context, r Binding) error {
 func (s *Scope) formsToRemove(source string, b control.Binding, r Binding) []control.Binding {
 	forms := []control.Binding{b}
 	plain, _ := s.formOf(r) // bindingOf has had the same error
-	if _, differs := withStatedMatch(plain, r); !differs {
+	if _, differs := rabbitspec.WithStatedMatch(plain, r.Arguments); !differs {
 		return forms
 	}
 	plain.Queue = b.Queue

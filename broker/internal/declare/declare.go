@@ -85,13 +85,11 @@ type Declarer struct {
 	temporary     temporaryQueues
 	unrecorded    unrecorded
 	holds         holds
-	policies      PolicyCache
 }
 
 // New returns a Declarer. The caller must run its method RecordLater.
 func New(o Options) *Declarer {
 	d := &Declarer{Options: o, adminCalls: make(chan struct{}, adminCallsMax)}
-	d.policies.log = o.Log
 	d.commandLines = rate.NewLimiter(commandLinesPerSecond, commandLinesBurst)
 	d.temporary.most = cmp.Or(o.TemporaryQueues, TemporaryQueuesDefault)
 	d.temporary.perSecond = cmp.Or(o.TemporaryQueuesPerSecond, TemporaryQueuesPerSecondDefault)

@@ -158,7 +158,7 @@ func (s *Scope) putExistingExchange(ctx context.Context, e *control.Exchange, d 
 		adopted, record := e.Spec, d.Declared
 		record.Policy = former.Policy
 		record.Alternate = former.Alternate
-		record.Absent = former.Absent
+		record.Exempt = former.Exempt
 		adopted.DeclaredArguments = record.String()
 		m := adminclient.NewManifest(e.Kind, name, adopted)
 		if err := s.update(ctx, m, e.Metadata.ResourceVersion, e.Status.SetBy, false); err != nil {
@@ -174,22 +174,6 @@ func (s *Scope) putExistingExchange(ctx context.Context, e *control.Exchange, d 
 func (d *Declarer) readExchange(name string) (e control.Exchange, exists bool) {
 	d.Read(func(state *control.State) { e, exists = state.Exchange(name) })
 	return e, exists
-}
-
-const matchArgument = "x-match"
-
-// withStatedMatch returns the second form of a binding whose request states the default of x-match. Only the management
-// API creates that form, which has x-match among its headers. Both forms route alike, because a binding that matches
-// all headers ignores those that begin with x-.
-func withStatedMatch(b control.Binding, r Binding) (_ control.Binding, differs bool) {
-	if a, _ := r.Arguments.Get(matchArgument); a.Text != routing.MatchAll || b.Headers[matchArgument] != "" {
-		return b, false
-	}
-	stated, _ := rabbitspec.Typed(control.ExchangeDirect, r.Arguments) // only a headers exchange refuses arguments
-	b.Headers = stated.Headers
-	b.Types = stated.Types
-	b.Exact = false
-	return b, b.Headers[matchArgument] != ""
 }
 
 func (d *Declarer) isStored(source string, b control.Binding) (found bool) {

@@ -101,8 +101,7 @@ func (s *Scope) compareQueue(q *control.Queue, r rabbitspec.Queue, spec *control
 		return nil
 	}
 	if q.Spec.Policies != "" {
-		declared, _ := definitions.DeclaredQueue(q, s.Prefix)
-		own, invalid := declared.Queue().For(&q.Spec).Spec(s.Prefix)
+		own, invalid := definitions.ReadBack(q, s.Prefix).Queue().For(&q.Spec).Spec(s.Prefix)
 		if invalid == nil && r.Compare(name, &own, spec) == nil {
 			return nil
 		}
@@ -121,7 +120,7 @@ func (s *Scope) ensureQueue(ctx context.Context, name string, r rabbitspec.Queue
 	case !exists:
 		temporary := r.Exclusive || spec.Lifetime != control.Lifetime{}
 		rabbitspec.RecordHost(&spec.VirtualHost, s.Prefix, name)
-		if spec.DeclaredArguments == "" && !r.Exclusive && s.Reached(feature.DeclaredArguments) && s.MayChange {
+		if spec.DeclaredArguments == "" && s.Reached(feature.DeclaredArguments) && s.MayChange {
 			definitions.RecordUnseen(&spec, r.Arguments, s.Prefix)
 		}
 		_, err := s.createQueue(ctx, name, spec, r.Exclusive, temporary, &adminclient.Defaults{Keep: r.StatedFields()})

@@ -115,5 +115,5 @@ func MaySeeExchange(who access.Principal, exchange string) bool {
 // MaySee reports whether who may read a queue's spec and status. Any permission on the queue allows that.
 func MaySee(who access.Principal, queue string) bool {
 	return who.SeesStatus() || who.May(access.Publish, queue) || who.May(access.Consume, queue) ||
-		who.May(access.Admin, queue)
+		who.May(access.Admin, queue) || who.MayBindByPublish(queue)
 }

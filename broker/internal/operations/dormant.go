@@ -71,7 +71,7 @@ func dormantCounts(s *dormant.Summary, k *control.Queue, reached []uint64) (_ st
 	}
 	l := s.Group.Live
 	counts := status.QueueCounts{
-		UID: s.Group.ID, Term: l.Term, Ready: l.Ready, In: l.In, Accepted: l.Accepted,
+		UID: s.Group.ID, Term: l.Term, Ready: l.Ready, Delayed: l.Delayed, Dead: l.Dead, In: l.In, Accepted: l.Accepted,
 		Failed: l.Released + l.Rejected + l.TimedOut,
 	}
 	counts.Earlier = new(counts) // all its rates are 0

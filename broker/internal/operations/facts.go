@@ -80,9 +80,6 @@ func (o *Node) facts(group uint64) admin.Facts {
 		}
 	}
 	f.Diverged, f.Failures = o.cluster.Replicas.Divergences(records), o.registry.Failures()
-	for _, failure := range o.c.PolicyFailures() {
-		f.Failures = append(f.Failures, status.Failure{UID: failure.UID, Reason: failure.Reason, Message: failure.Message})
-	}
 	if group == allGroups {
 		f.Connectors, f.Certificate = o.Connectors(), o.c.Certificate(o.Address())
 		f.Issuers = o.c.IssuerKeys()

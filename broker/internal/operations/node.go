@@ -77,8 +77,6 @@ type Config struct {
 	IssuerKeys func() []status.IssuerKeys
 	// IssuerCounters returns what the node has counted of each issuer.
 	IssuerCounters func() []status.IssuerCounters
-	// PolicyFailures returns the queues and exchanges that cannot take the values of their policies.
-	PolicyFailures func() []control.Failure
 }
 
 // Node implements admin.Node and httpapi.Operations on the parts of a node.

@@ -104,8 +104,8 @@ func polledCounts(q *engine.Queue, k *control.Queue, reached []uint64) (_ status
 	report, consumers, n := q.Traffic(), q.Consumers(), q.Counts()
 	counts := status.QueueCounts{
 		UID: k.Metadata.UID, Term: uint64(l.Term), Ready: n.Ready, Unsettled: n.Unsettled, Consumers: consumers,
-		Dead: n.Dead,
-		In:   n.In, Accepted: n.Accepted, Failed: n.Released + n.Rejected + n.TimedOut,
+		Dead: n.Dead, Delayed: n.Delayed,
+		In: n.In, Accepted: n.Accepted, Failed: n.Released + n.Rejected + n.TimedOut,
 		Delivered: report.Now.Delivered, Refused: report.Now.Refused,
 		Earlier: earlierCounts(report.Earlier), WindowMS: report.Window.Milliseconds(),
 	}

@@ -1,7 +1,12 @@
 package rabbitapi
 
 import (
+	"bytes"
+	"errors"
+	"io"
 	"maps"
+	"mime"
+	"mime/multipart"
 	"slices"
 	"strings"
 
@@ -10,6 +15,7 @@ import (
 	"weida/broker/internal/rabbitapi/topology"
 	"weida/internal/admin/definitions"
 	"weida/internal/rabbitspec"
+	"weida/internal/text/input"
 )
 
 // exported is a definitions file.
@@ -58,7 +64,7 @@ func (r *request) exportDefinitions() (err error) {
 		if !exclusive[q.Metadata.Name] {
 			d := definitions.ReadBack(q.Queue, q.prefix)
 			file.Queues = append(file.Queues,
-				exportedQueue{q.place, rabbitspec.TypeOf(&q.Spec), d.Durable, d.AutoDelete, table(d.Arguments.Arguments())})
+				exportedQueue{q.place, q.Spec.RabbitMQType(), d.Durable, d.AutoDelete, table(d.Arguments.Arguments())})
 		}
 	}
 	for _, e := range r.visibleExchanges() {
@@ -87,7 +93,7 @@ func (r *request) importDefinitions() error {
 		return err
 	}
 	defer release()
-	body, err := r.readBytes(definitions.FileMax)
+	body, err := r.readDefinitions()
 	if err != nil {
 		return err
 	}
@@ -110,6 +116,36 @@ func (r *request) importDefinitions() error {
 		}
 	}
 	return r.done(false)
+}
+
+// readDefinitions returns the text of the file that is the body, or the field "file" of a form.
+func (r *request) readDefinitions() ([]byte, error) {
+	body, err := r.readBytes(definitions.FileMax)
+	if err != nil {
+		return nil, err
+	}
+	if media, params, _ := mime.ParseMediaType(r.call.Header.Get("Content-Type")); media == "multipart/form-data" {
+		body, err = fileOfForm(multipart.NewReader(bytes.NewReader(body), params["boundary"]))
+	}
+	if err == nil {
+		body, err = input.Text(body)
+	}
+	if err != nil {
+		return nil, httpapi.Bad("%v", err)
+	}
+	return body, nil
+}
+
+func fileOfForm(form *multipart.Reader) ([]byte, error) {
+	for {
+		part, err := form.NextPart()
+		if err != nil {
+			return nil, errors.New("the form is damaged, or lacks the field file with the definitions")
+		}
+		if part.FormName() == "file" {
+			return io.ReadAll(part)
+		}
+	}
 }
 
 // limitsOnly returns a file with the parameters of another one, for the virtual host in the path.

@@ -84,7 +84,7 @@ func TestNameWithASlashIsNotInTheHostOfItsFirstPart(t *testing.T) {
 			r.ask("root", line).has(404)
 		}
 		r.ask("root", "GET queues/us").is("[]")
-		r.do("PUT queues/us/e")
+		r.connect("root", "us").fill("e", 0, nil)
 		for _, line := range changes {
 			r.ask("root", line).has(404)
 		}
@@ -94,7 +94,8 @@ func TestNameWithASlashIsNotInTheHostOfItsFirstPart(t *testing.T) {
 
 func TestCopiesOfAPublishStayInTheirVirtualHost(t *testing.T) {
 	run(t, 1, func(r rig) {
-		r.do("PUT queues/shop/jobs", "PUT queues/%2F/near")
+		r.connect("root", "shop").fill("jobs", 0, nil)
+		r.do("PUT queues/%2F/near")
 		const publish = `POST exchanges/%%2F/amq.default/publish {"routing_key":"absent","payload":"",` +
 			`"payload_encoding":"string","properties":{"headers":{"%s":["near",%s]}}}`
 		for _, header := range []string{"CC", "BCC"} {

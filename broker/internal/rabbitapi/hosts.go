@@ -62,6 +62,11 @@ func (r *request) checkHost() error {
 	return accounts.DryRun(r.o.Node.Registry()).CheckHost(r.host)
 }
 
+// isMissingHost reports whether the virtual host in the path was not created, and has nothing.
+func (r *request) isMissingHost() bool {
+	return r.prefix != "" && !accounts.DryRun(r.o.Node.Registry()).Exists(r.prefix)
+}
+
 // locate returns false if a name is outside the virtual host in the path. A name with a slash counts as one of the
 // default host only if it was declared there, or if the request's own name or filter has a slash.
 func (r *request) locate(full, declaredIn string) (_ place, inside bool) {

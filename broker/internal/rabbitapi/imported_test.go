@@ -66,7 +66,7 @@ func (r rig) wantNoImportedValues() {
 	r.ask("root", "DELETE policies/%2F/p").has(404)
 }
 
-var recording = definitions.Options{Declared: true}
+var recording = definitions.Options{Declared: true, Replicas: 1}
 
 // postImported sends importedFile, in which it first replaces some pairs of texts.
 func (r rig) postImported(status int, reason string, edits ...string) {
@@ -80,114 +80,95 @@ func (r rig) tryManifest(kind control.Kind, name string, spec any) string {
 	return fmt.Sprint(err)
 }
 
-func TestImportedPoliciesChangeOnlyTogether(t *testing.T) {
+func TestImportedPolicyIsAStoredOne(t *testing.T) {
 	run(t, 1, func(r rig) {
+		r.do(`PUT policies/%2F/other {"pattern":"^other","definition":{"max-length":2}}`)
 		r.applyImport(recording)
 		r.connect("root", "/").fill("q.later", 0, nil)
 		time.Sleep(3 * time.Second)
-		r.unchanged(func() {
-			r.applyImport(recording)
-			const policy = ` {"pattern":"","definition":{"max-length":2}}`
-			for _, request := range []string{
-				"PUT policies/%2F/p" + policy, "PUT policies/%2F/other" + policy, "PUT operator-policies/%2F/o" + policy,
-				"DELETE policies/%2F/p", "DELETE operator-policies/%2F/o",
-			} {
-				r.ask("root", request).has(400, "/api/definitions")
+		r.unchanged(func() { r.applyImport(recording) })
+		r.ask("root", "GET policies/%2F/p").has(200, `"pattern":"^[qe]"`).lacks("imported")
+		for range 2 {
+			for _, name := range []string{"q", "q.own", "q.later"} {
+				r.wantDelivery(name, importedDelivery)
 			}
-			spec := control.DefinitionSpec{Type: "policy", VirtualHost: "/", Name: "p", Value: policy[1:]}
-			if got := r.tryManifest(control.KindDefinition, "p", spec); !strings.Contains(got, "/api/definitions") {
-				t.Errorf("the manifest of a policy gets %s", got)
-			}
-			r.postImported(400, `lacks the policy \"p\"`, `"p"`, `"renamed"`)
-			r.postImported(400, "same priority", `"policies":[`, `"policies":[{"vhost":"/","name":"a",`+policy[2:]+",")
-		})
-		r.do(`PUT vhosts/other`, `PUT policies/other/p {"pattern":"","definition":{"max-length":2}}`)
-		r.postImported(204, "")
-		for _, name := range []string{"q", "q.own", "q.later"} {
-			r.wantDelivery(name, importedDelivery)
+			r.wantAlternate("x")
+			r.postImported(204, "")
 		}
-		r.wantAlternate("x")
-		r.ask("root", "GET exchanges/%2F/e").has(200, `"policy":"p"`)
-		r.unchanged(func() { r.postImported(204, "") })
 		r.ask("root", "DELETE policies/%2F/p").has(204)
 		r.wantNoImportedValues()
 	})
 }
 
-func TestImportedDefaultsAloneCount(t *testing.T) {
+func TestImportWithPoliciesNeedsItsClusterVersion(t *testing.T) {
 	run(t, 1, func(r rig) {
-		r.applyImport(recording, `"^[qe]"`, `"^later"`)
-		r.connect("root", "/").fill("later", 0, nil)
-		r.ask("root", "DELETE policies/%2F/p").has(400, "/api/definitions")
-		imported := r.Nodes[0].Registry().QueueDefaults[0].Spec
-		edited := imported
-		edited.Queue.Delivery.MaxAttempts = 3
-		r.applyManifest(control.KindQueueDefaults, "p", edited)
-		r.unchanged(func() { r.postImported(400, `\"p\" have been edited`) })
-		r.applyManifest(control.KindQueueDefaults, "p", imported)
-		r.applyDefaults("*", control.DeliveryPolicy{MaxLength: 1})
-		r.postImported(400, "would lose its dead-letter route")
-		r.postImported(204, "", `"policies":[`,
-			`"policies":[{"vhost":"/","name":"l","pattern":"^later","definition":{"dead-letter-exchange":"y"}},`)
-		r.wantDelivery("later", control.DeliveryPolicy{DeadLetterExchange: "y"})
-		r.do("DELETE policies/%2F/l")
-		r.wantDelivery("later", control.DeliveryPolicy{})
-		if registry := r.Nodes[0].Registry(); len(registry.QueueDefaults) != 1 || len(registry.Definitions) != 1 {
-			t.Errorf("these are left: %+v, %+v", registry.QueueDefaults, registry.Definitions)
-		}
-	})
-}
-
-func TestInterruptedPoliciesHaveNoEffect(t *testing.T) {
-	run(t, 1, func(r rig) {
-		r.applyImport(recording)
-		app := r.connect("root", "/")
-		app.fill("q.later", 3, nil)
-		for _, spec := range []control.DefinitionSpec{
-			{Type: definitions.PendingType, VirtualHost: "/", Name: "all", Value: "{}"},
-			{Type: "policy", VirtualHost: "/", Name: "low", Value: `{"pattern":"","definition":{"max-length":1}}`},
-		} {
-			r.applyManifest(control.KindDefinition, definitions.RecordName(spec), spec)
-		}
-		time.Sleep(3 * time.Second)
-		app.fill("q.new", 0, nil)
-		for _, name := range []string{"q", "q.later", "q.new"} {
-			r.wantDelivery(name, importedDelivery)
-		}
-		r.ask("root", "DELETE policies/%2F/low").has(400, "/api/definitions")
-		r.awaitStatus("POST the definitions again")
-		r.postImported(204, "")
-		r.Until("the notice is gone", func() bool { return !strings.Contains(r.clusterStatus(), "ImportedPolicies") })
-		r.wantDelivery("q.later", importedDelivery)
-		r.ask("root", "DELETE policies/%2F/p").has(204)
-		r.wantNoImportedValues()
-	})
-}
-
-func TestImportIsRefusedBesideStoredPolicies(t *testing.T) {
-	run(t, 1, func(r rig) {
-		r.putPolicy("stored", `{"max-length":50}`)
-		set, err := definitions.Convert([]byte(importedFile), definitions.Options{Declared: true, Replicas: 1})
+		set, err := definitions.Convert([]byte(importedFile), definitions.Options{Replicas: 1})
 		r.Check(err)
-		mark := set.Others[control.KindDefinition][0]
-		r.applyManifest(control.KindDefinition, mark.Name, mark.Spec)
-		r.unchanged(func() {
-			for _, got := range []string{
-				r.tryManifest(control.KindQueueDefaults, "p", set.QueueDefaults[0].Spec),
-				r.tryManifest(control.KindQueue, "q", set.Queues[0].Spec),
-				r.tryManifest(control.KindExchange, "e", set.Exchanges[0].Spec.Own()),
-			} {
-				if !strings.Contains(got, "has stored policies") {
-					t.Errorf("a manifest gets %s", got)
-				}
+		policy := set.Others[control.KindDefinition][0]
+		if got := r.tryManifest(control.KindDefinition, policy.Name, policy.Spec); !strings.Contains(got, "version 12") {
+			t.Errorf("the policy gets %s", got)
+		}
+	}, version11)
+}
+
+// On RabbitMQ, a policy does not change what an application has to declare.
+func TestDeclaresMatchDespiteImportedPolicies(t *testing.T) {
+	run(t, 1, func(r rig) {
+		for _, o := range []definitions.Options{{}, recording} {
+			r.applyImport(o, `"x-max-length":20`, `"x-max-length":20,"x-overflow":"drop-head","x-message-ttl":900000`)
+			r.connect("root", "/").fill("q.own", 0,
+				amqp091.Table{"x-max-length": 20, "x-overflow": "drop-head", "x-message-ttl": 900000})
+		}
+	})
+}
+
+func TestImportCreatesItsHosts(t *testing.T) {
+	run(t, 1, func(r rig) {
+		r.applyImport(recording, `{"policies"`,
+			`{"vhosts":[{"name":"empty","metadata":{"description":"new","default_queue_type":"quorum"}}],"policies"`)
+		r.ask("root", "GET vhosts/empty").has(200, `"description":"new"`)
+		r.do(`PUT queues/empty/q {"durable":true}`)
+		r.ask("root", "GET queues/empty/q").has(200, `"type":"quorum"`)
+	})
+}
+
+func TestImportedBindingEndsWithItsDeletion(t *testing.T) {
+	run(t, 1, func(r rig) {
+		const binding = `"routing_key":"","arguments":{"x-match":"all","a":"1"}}`
+		set, err := definitions.Convert([]byte(`{"queues":[{"vhost":"/","name":"q"}],
+			"exchanges":[{"vhost":"/","name":"e","type":"headers"}],
+			"bindings":[{"vhost":"/","source":"e","destination":"q","destination_type":"queue",`+binding+`]}`), recording)
+		r.Check(err)
+		r.do("PUT queues/%2F/q", `PUT exchanges/%2F/e {"type":"headers"}`)
+		for _, bind := range []func(){
+			func() {
+				_, err := r.Admin(0).Bind(r.Ctx, "e", set.Exchanges[0].Spec.Bindings, adminclient.BindOptions{})
+				r.Check(err)
+			},
+			func() {
+				r.Check(r.connect("root", "/").ch.QueueBind("q", "", "e", false, amqp091.Table{"x-match": "all", "a": "1"}))
+			},
+		} {
+			bind()
+			location := r.ask("root", "POST bindings/%2F/e/e/q/q {"+binding).has(201).header.Get("Location")
+			r.do("DELETE bindings/%2F/e/e/q/" + location)
+			r.ask("root", "GET bindings/%2F/e/e/q/q").is("[]")
+		}
+	})
+}
+
+func TestImportedRightEndsAtItsHost(t *testing.T) {
+	run(t, 1, func(r rig) {
+		set, err := definitions.Convert([]byte(`{"queues":[{"vhost":"/","name":"shop/own"}],"permissions":[
+			{"vhost":"/","user":"u","configure":"","write":"","read":"^(shop.*|bank/.*|post/jobs)$"}]}`), recording)
+		r.Check(err)
+		for name, want := range map[string]bool{
+			"shop.jobs": true, "shop/own": true, "shop-eu/jobs": false, "bank/jobs": false, "post/jobs": false,
+		} {
+			if consume := set.Clients[0].Spec.Consume; control.Covers(consume, name) != want {
+				t.Errorf("%q covers %s: %t", consume, name, !want)
 			}
-		})
-		r.applyManifest(control.KindQueueDefaults, "p", control.QueueDefaultsSpec{
-			Match: "own", Queue: control.DefaultValues{Delivery: control.DeliveryPolicy{MaxLength: 9}},
-		})
-		r.ask("root", "DELETE operator-policies/%2F/o").has(404)
-		r.applyImport(definitions.Options{Declared: true, StoredPolicies: []string{"/"}})
-		r.wantDelivery("q", control.DeliveryPolicy{MaxLength: 50})
+		}
 	})
 }
 
@@ -227,7 +208,7 @@ func TestOnlyAnAdminMovesARouteToAnotherHost(t *testing.T) {
 		put("exchanges", adminclient.NewManifest(control.KindExchange, "shop/e", control.ExchangeSpec{
 			Type: control.ExchangeFanout, AlternateExchange: "shop/x",
 			DeclaredArguments: `{"alternate-exchange":"x","imported":"p"}`,
-		}), "imported policy")
+		}), "record of a policy")
 
 		// This client may change two resources, and declare nothing else in their host.
 		r.do(`PUT policies/%2F/p {"pattern":"","definition":{"dead-letter-exchange":"x","alternate-exchange":"x"}}`)
@@ -242,55 +223,6 @@ func TestOnlyAnAdminMovesARouteToAnotherHost(t *testing.T) {
 		put("queues", adminclient.NewManifest(control.KindQueue, "lone/q", control.QueueSpec{VirtualHost: "/"}), "moves")
 		put("exchanges", adminclient.NewManifest(control.KindExchange, "lone/e",
 			control.ExchangeSpec{Type: control.ExchangeFanout, VirtualHost: "/"}), "moves")
-	})
-}
-
-func TestNewImportChangesOnlyTheQueuesOfItsFile(t *testing.T) {
-	run(t, 1, func(r rig) {
-		r.connect("root", "/").fill("q.other", 0, nil)
-		r.applyImport(recording)
-		if warnings := r.applyImport(recording, `"p"`, `"renamed"`, `"max-length":5`, `"max-length":50`,
-			`"^[qe]"`, `"^q$"`); strings.Contains(strings.Join(warnings, ""), "x-max-length=5") {
-			t.Errorf("the warnings are %q", warnings)
-		}
-		raised := importedDelivery
-		raised.MaxLength = 50
-		time.Sleep(3 * time.Second)
-		r.wantDelivery("q", raised)
-		r.wantDelivery("q.own", control.DeliveryPolicy{MaxLength: 20})
-		r.wantDelivery("q.other", control.DeliveryPolicy{})
-		r.wantAlternate("")
-	})
-}
-
-func TestPolicyThatAnEarlierImportOverrulesIsReported(t *testing.T) {
-	run(t, 1, func(r rig) {
-		r.applyImport(definitions.Options{})
-		r.putPolicy("p", `{"alternate-exchange":"y","max-length":50}`)
-		r.awaitStatus(`queue \"q\" (max-length), queue \"q.own\" (max-length), exchange \"e\" (alternate-exchange)`)
-		r.logged(1, "a policy has no effect.*hold against")
-		if status := r.clusterStatus(); !strings.Contains(status, `"healthy":true`) || strings.Contains(status, "failing") {
-			t.Errorf("the status is %s", status)
-		}
-		r.do("DELETE policies/%2F/p")
-		r.applyImport(recording)
-		r.postImported(204, "")
-		r.putPolicy("p", `{"max-length":50}`)
-		r.wantDelivery("q", control.DeliveryPolicy{MaxLength: 50})
-		r.Until("the notice is gone", func() bool { return !strings.Contains(r.clusterStatus(), "hold against") })
-	})
-}
-
-func TestReturningLengthDropsNoMessage(t *testing.T) {
-	run(t, 1, func(r rig) {
-		r.applyQueue("q", control.QueueSpec{Delivery: control.DeliveryPolicy{MaxLength: 2}})
-		r.do(`PUT queues/%2F/q {"durable":true}`)
-		r.putPolicy("p", `{"max-length":50}`)
-		r.connect("root", "/").fill("q", 3, nil)
-		r.ask("root", "DELETE policies/%2F/p").has(400, "would delete messages at once")
-		r.applyManifest(control.KindQueue, "q", control.QueueSpec{})
-		r.do("DELETE policies/%2F/p")
-		r.wantDelivery("q", control.DeliveryPolicy{})
 	})
 }
 

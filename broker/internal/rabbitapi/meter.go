@@ -212,6 +212,7 @@ func (l *load) add(r reading) {
 		change.Rate += (float64(now) - float64(before)) / seconds
 	}
 	gauge(&d.Messages, &d.MessagesDetails, now.Ready+now.Unsettled, before.Ready+before.Unsettled)
+	d.Messages += now.Delayed + now.Dead // a tool deletes a queue without messages
 	gauge(&d.Ready, &d.ReadyDetails, now.Ready, before.Ready)
 	gauge(&d.Unacked, &d.UnackedDetails, now.Unsettled, before.Unsettled)
 	more := passedOf(now).since(passedOf(before))

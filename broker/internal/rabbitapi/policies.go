@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"weida/broker/control"
 	"weida/broker/internal/httpapi"
 	"weida/broker/internal/rabbitapi/topology"
 	"weida/internal/admin/definitions"
@@ -13,7 +14,9 @@ import (
 type policy struct {
 	Host string `json:"vhost,omitzero"`
 	Name string `json:"name"`
-	definitions.PolicyValue
+	control.PolicyValue
+
+	prefix string // of the host
 }
 
 // policyRoutes returns the routes of policies or of operator policies.
@@ -25,6 +28,9 @@ func policyRoutes(path string, operator bool) []route {
 		{"GET", path + "/{host}/{name}", list},
 		{"PUT", path + "/{host}/{name}", func(r *request) error { return r.putPolicy(operator) }},
 		{"DELETE", path + "/{host}/{name}", func(r *request) error {
+			if err := r.mayChangePolicy(operator); err != nil {
+				return err
+			}
 			r.allowLongChange()
 			return r.remove(func(h *topology.Host) error { return h.DeletePolicy(r.name, operator) })
 		}},
@@ -35,11 +41,13 @@ func policyRoutes(path string, operator bool) []route {
 func (r *request) storedPolicies(operator bool) (list []policy) {
 	for _, d := range r.o.Node.Registry().Definitions {
 		prefix, _ := rabbitspec.PrefixOf(d.Spec.VirtualHost) // an invalid host has no policy that counts
-		if d.Spec.Type != definitions.PolicyType(operator) || (r.host != "" && prefix != r.prefix) {
+		if d.Spec.Type != control.PolicyType(operator) || (r.host != "" && prefix != r.prefix) {
 			continue
 		}
-		p := policy{Host: d.Spec.VirtualHost, Name: d.Spec.Name}
-		if decode([]byte(d.Spec.Value), &p.PolicyValue) == nil {
+		p := policy{Host: d.Spec.VirtualHost, Name: d.Spec.Name, prefix: prefix}
+		if stored, err := control.ParsePolicy(&d.Spec); err == nil {
+			p.PolicyValue = stored.Value
+			p.Imported = false
 			list = append(list, p)
 		}
 	}
@@ -51,11 +59,15 @@ func (r *request) storedPolicies(operator bool) (list []policy) {
 
 // policies serves a list, or the policy in the path.
 func (r *request) policies(operator bool) error {
-	if err := r.call.Authorize(httpapi.ClusterViewer, ""); err != nil {
-		return err
-	}
 	stale := r.catchUp()
 	list := r.storedPolicies(operator)
+	own := r.localHosts().PolicyHosts(r.who.Name)
+	if len(own) == 0 || (r.host != "" && !slices.Contains(own, r.prefix)) {
+		if err := r.call.Authorize(httpapi.ClusterViewer, ""); err != nil {
+			return err
+		}
+	}
+	list = slices.DeleteFunc(list, func(p policy) bool { return !r.who.SeesStatus() && !slices.Contains(own, p.prefix) })
 	if r.name == "" {
 		return writeItems(r, list, func(p policy) string { return p.Name })
 	}
@@ -65,13 +77,22 @@ func (r *request) policies(operator bool) error {
 	return cmp.Or(stale, notFound("policy", r.name))
 }
 
+// mayChangePolicy admits an admin. For a policy that is no operator policy, it also admits a policymaker of the host.
+func (r *request) mayChangePolicy(operator bool) error {
+	if !operator && !r.who.IsAdmin() && r.catchUp() == nil &&
+		slices.Contains(r.localHosts().PolicyHosts(r.who.Name), r.prefix) {
+		return nil
+	}
+	return r.call.Authorize(httpapi.ClusterAdmin, "")
+}
+
 func (r *request) putPolicy(operator bool) error {
-	if err := r.call.Authorize(httpapi.ClusterAdmin, ""); err != nil {
+	if err := r.mayChangePolicy(operator); err != nil {
 		return err
 	}
 	r.allowLongChange()
 	read := func(body []byte) (*definitions.Policy, error) { return definitions.ReadPolicy(r.name, operator, body) }
 	return put(r, read, func(h *topology.Host, p *definitions.Policy) (bool, error) {
-		return h.PutPolicy(p)
+		return h.PutPolicy(p, false)
 	})
 }

@@ -8,8 +8,10 @@ import (
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
+	"weida/broker"
 	"weida/broker/control"
 	"weida/internal/admin/adminclient"
+	"weida/internal/testhook"
 )
 
 // awaitAnswer waits until a GET has some text.
@@ -31,7 +33,9 @@ func (r rig) awaitStatus(part string) {
 	r.Until("the status has "+part, func() bool { return strings.Contains(r.clusterStatus(), part) })
 }
 
-// storePolicy does only the first step of a PUT.
+func version11(c *broker.Config) { testhook.Of(c).VersionLimit = 11 }
+
+// storePolicy writes a policy as a manifest does.
 func (r rig) storePolicy(value string) {
 	spec := control.DefinitionSpec{Type: "policy", VirtualHost: "/", Name: "p", Value: value}
 	r.Change(control.Mutation{Verb: control.Apply, Kind: control.KindDefinition, Name: "p", Definition: &spec})
@@ -45,7 +49,9 @@ func TestDeadLettersStayInTheirVirtualHost(t *testing.T) {
 		r.ask("root", `PUT policies/%2F/fixed {"pattern":"^fixed","definition":{"dead-letter-exchange":"bank/e",`+
 			`"alternate-exchange":"bank/e","message-ttl":1}}`).has(201)
 		r.ask("root", "PUT exchanges/%2F/fixed").has(201)
-		r.ask("root", "PUT vhosts/bank").has(201)
+		r.do("PUT vhosts/bank")
+		r.applyQueue("a/first", control.QueueSpec{})
+		r.applyManifest(control.KindQueue, "a/b/first", control.QueueSpec{VirtualHost: "a/b"})
 		for _, line := range []string{
 			`PUT queues/bank/q {"durable":true}`, `PUT exchanges/bank/e {"type":"fanout"}`, "POST bindings/bank/e/e/q/q",
 			`PUT queues/a%2Fb/q {"durable":true}`, `PUT queues/a/own%2Fq {"durable":true}`, "PUT queues/a/api " + expiring,
@@ -76,7 +82,11 @@ func TestDeadLettersStayInTheirVirtualHost(t *testing.T) {
 		r.ask("root", "GET queues/%2F/copied").has(200, `"messages_dlx":1`)
 		r.ask("root", "GET queues/bank/q?columns=messages").is(`{"messages":0}`)
 		r.ask("root", "GET queues/a%2Fb/q?columns=messages").is(`{"messages":0}`)
-		r.ask("root", "GET exchanges/%2F/fixed").lacks(`"policy"`)
+		for _, e := range r.Nodes[0].Registry().Exchanges {
+			if e.Spec.AlternateExchange != "" {
+				t.Errorf("an exchange is %+v", e)
+			}
+		}
 
 		r.addOwner("a")
 		spec := r.queueNamed("a/api").Spec
@@ -101,12 +111,19 @@ func TestPolicyAppliesToItsDeadLetterQueue(t *testing.T) {
 		r.awaitStatus("would circle for ever")
 		time.Sleep(5 * time.Second)
 		r.ask("root", "GET queues/%2F/a").has(200, `"messages":0`).lacks("messages_dlx")
-		r.ask("root", "GET queues/%2F/dead").has(200, `"messages":0`, `"messages_dlx":2`)
+		r.ask("root", "GET queues/%2F/dead").has(200, `"messages_ready":0`, `"messages_dlx":2`)
 	})
 }
 
+// runAtBothVersions runs a test where the nodes write the values of policies, and where the registry computes them.
+func runAtBothVersions(t *testing.T, nodes int, body func(rig)) {
+	t.Parallel()
+	t.Run("version 11", func(t *testing.T) { run(t, nodes, body, version11) })
+	t.Run("newest", func(t *testing.T) { run(t, nodes, body) })
+}
+
 func TestClusterCompletesPolicies(t *testing.T) {
-	run(t, 3, func(r rig) {
+	runAtBothVersions(t, 3, func(r rig) {
 		r.ask("root", "PUT queues/%2F/q").has(201)
 		r.storePolicy(`{"pattern":"","definition":{"max-length":5,"alternate-exchange":"other"}}`)
 		r.awaitAnswer("queues/%2F/q", `"policy":"p"`)
@@ -138,35 +155,36 @@ func TestClusterCompletesPolicies(t *testing.T) {
 	})
 }
 
-func TestQueueThatCannotTakeItsPolicyIsReported(t *testing.T) {
+func TestBelowVersion12NoPolicyDeletesABacklog(t *testing.T) {
 	run(t, 1, func(r rig) {
 		r.connect("root", "/").fill("backlog", 1, nil)
 		time.Sleep(2 * time.Second)
 		r.storePolicy(`{"pattern":"","definition":{"message-ttl":1000}}`)
-		r.awaitStatus("would delete at once")
-		r.applyManifest(control.KindQueue, "backlog", control.QueueSpec{})
+		time.Sleep(2 * time.Second)
+		r.applyManifest(control.KindQueue, "backlog", r.queueNamed("backlog").Spec)
 		time.Sleep(12 * time.Second)
 		r.ask("root", "GET queues/%2F/backlog").has(200, `"messages":1`)
 		r.logged(1, "cannot take the values of its policies")
 		r.ask("root", "DELETE queues/%2F/backlog/contents").has(204)
 		r.Until("the queue has its policy", func() bool { return r.queueNamed("backlog").Spec.Delivery.TTL != 0 })
-		r.Until("the notice is gone", func() bool { return !strings.Contains(r.clusterStatus(), "would delete") })
-	})
+	}, version11)
 }
 
 func TestPolicyDoesNotExpireAQueueThatIsBeingRestored(t *testing.T) {
-	run(t, 1, func(r rig) {
-		r.applyQueue("q", control.QueueSpec{Lifetime: adminclient.LoadingLifetime})
+	runAtBothVersions(t, 1, func(r rig) {
+		r.applyQueue("q", control.QueueSpec{Lifetime: control.LoadingLifetime})
 		r.storePolicy(`{"pattern":"","definition":{"expires":60000}}`)
 		time.Sleep(3 * time.Second)
-		r.ask("root", "GET queues/%2F/q").has(200).lacks(`"policy"`)
+		if lifetime := r.queueNamed("q").Spec.Lifetime; lifetime != control.LoadingLifetime {
+			r.T.Errorf("the lifetime is %+v", lifetime)
+		}
 		r.applyQueue("q", control.QueueSpec{})
 		r.awaitAnswer("queues/%2F/q", `"policy":"p"`)
 	})
 }
 
 func TestOldExportBringsBackNoDeletedPolicy(t *testing.T) {
-	run(t, 1, func(r rig) {
+	runAtBothVersions(t, 1, func(r rig) {
 		r.do("PUT queues/%2F/q", `PUT policies/%2F/p {"pattern":"","definition":{"max-length":5}}`)
 		exported := r.queueNamed("q").Spec
 		r.do("DELETE policies/%2F/p")
@@ -178,7 +196,7 @@ func TestOldExportBringsBackNoDeletedPolicy(t *testing.T) {
 }
 
 func TestDeletedPolicyLeavesTheEarlierRoutes(t *testing.T) {
-	run(t, 1, func(r rig) {
+	runAtBothVersions(t, 1, func(r rig) {
 		r.do("PUT queues/%2F/dead", "PUT queues/%2F/q.before", "PUT queues/%2F/q.after", "PUT exchanges/%2F/dlx")
 		values := control.DefaultValues{Delivery: control.DeliveryPolicy{DeadLetterQueue: "dead"}}
 		r.applyManifest(control.KindQueueDefaults, "d", control.QueueDefaultsSpec{Match: "q.defaults", Queue: values})
@@ -200,14 +218,15 @@ func TestDeletedPolicyLeavesTheEarlierRoutes(t *testing.T) {
 }
 
 func TestManifestCannotBendOrBlockAPolicy(t *testing.T) {
-	run(t, 1, func(r rig) {
+	runAtBothVersions(t, 1, func(r rig) {
 		r.do("PUT queues/%2F/q", `PUT policies/%2F/p {"pattern":"","definition":{"dead-letter-exchange":""}}`)
 		spec := r.queueNamed("q").Spec
 		spec.Delivery.DeadLetterRoutingKey = "secret"
 		spec.DeclaredArguments = `{"arguments":{"x-max-length":"abc"}}`
 		r.applyManifest(control.KindQueue, "q", spec)
-		if p := r.queueNamed("q").Spec.Delivery; p.DeadLetterRoutingKey+p.DeadLetterQueue != "" {
-			r.T.Errorf("the policy's route has become %+v", p)
+		spec = r.queueNamed("q").Spec
+		if spec.PolicyRecord().GivesRoute() {
+			r.T.Error("an edited route needs nobody's permissions")
 		}
 		r.do(`PUT operator-policies/%2F/o {"pattern":"","definition":{"max-length":5}}`)
 		if n := r.queueNamed("q").Spec.Delivery.MaxLength; n != 5 {

@@ -34,7 +34,7 @@ func (r rig) wantDelivery(name string, want control.DeliveryPolicy) {
 }
 
 func TestPolicyComesWithTheFirstWrite(t *testing.T) {
-	run(t, 1, func(r rig) {
+	runAtBothVersions(t, 1, func(r rig) {
 		r.applyDefaults("*", control.DeliveryPolicy{MaxLength: 5, MaxLengthBytes: 9000, RejectPublish: true})
 		r.putPolicy("p", `{"alternate-exchange":"x","dead-letter-exchange":"x","max-length":1000,"overflow":"drop-head"}`)
 		app := r.connect("root", "/")
@@ -64,7 +64,7 @@ func TestPolicyComesWithTheFirstWrite(t *testing.T) {
 }
 
 func TestManifestLiftsNoPolicy(t *testing.T) {
-	run(t, 1, func(r rig) {
+	runAtBothVersions(t, 1, func(r rig) {
 		r.putPolicy("p", `{"max-length":5}`)
 		r.applyManifest(control.KindQueue, "q", control.QueueSpec{})
 		exported := r.queueNamed("q").Spec
@@ -101,7 +101,7 @@ func TestValuesOfAnAbsentPolicyStay(t *testing.T) {
 		r.unchanged(restore)
 		r.wantDelivery("q2", queue.Delivery)
 		app.fill("q2", 0, nil)
-		r.ask("root", "GET exchanges/%2F/e2").lacks(`"policy"`)
+		r.ask("root", "GET policies/%2F").has(200, `"pattern":"^(?:q2$)"`, `"pattern":"^(?:e2$)"`)
 		if e := r.Nodes[0].Registry().Exchanges[1]; e.Spec.AlternateExchange != "x" {
 			t.Errorf("the exchange is %+v", e)
 		}
@@ -125,7 +125,7 @@ func TestDeletedPolicyLeavesWhatTheQueueStates(t *testing.T) {
 		r.putPolicy("p", `{"dead-letter-routing-key":"k","max-length":1000}`)
 		r.wantDelivery("q", control.DeliveryPolicy{MaxLength: 1000, DeadLetterExchange: "x"})
 		r.ask("root", "DELETE policies/%2F/p").has(204)
-		r.wantDelivery("q", control.DeliveryPolicy{DeadLetterExchange: "x"})
+		r.wantDelivery("q", control.DeliveryPolicy{MaxLength: 5, DeadLetterExchange: "x"})
 
 		r.applyQueue("q.groups", control.QueueSpec{Delivery: control.DeliveryPolicy{GroupConcurrency: 1}})
 		r.putPolicy("p", `{"max-length-bytes":1000,"overflow":"reject-publish-dlx"}`)
@@ -138,7 +138,7 @@ func TestDeletedPolicyLeavesWhatTheQueueStates(t *testing.T) {
 }
 
 func TestQueueWithGroupsTakesAPolicyWithoutItsLengths(t *testing.T) {
-	run(t, 1, func(r rig) {
+	runAtBothVersions(t, 1, func(r rig) {
 		app, groups := r.connect("root", "/"), amqp091.Table{"x-weida-group-concurrency": 1}
 		app.fill("q.before", 0, groups)
 		for _, overflow := range []string{"drop-head", "reject-publish-dlx"} {
@@ -154,7 +154,7 @@ func TestQueueWithGroupsTakesAPolicyWithoutItsLengths(t *testing.T) {
 }
 
 func TestQueueWithGroupsTakesLengthsAsLimits(t *testing.T) {
-	run(t, 1, func(r rig) {
+	runAtBothVersions(t, 1, func(r rig) {
 		app := r.connect("root", "/")
 		own := amqp091.Table{"x-weida-group-concurrency": 1, "x-overflow": "reject-publish", "x-max-length": 5}
 		app.fill("q.amqp", 0, own)
@@ -186,20 +186,84 @@ func TestQueueWithGroupsTakesLengthsAsLimits(t *testing.T) {
 	})
 }
 
-func TestNameInAnotherHostIsReported(t *testing.T) {
+func TestPermissionOfAnotherClientTakesNoPolicyAway(t *testing.T) {
 	run(t, 1, func(r rig) {
 		r.do(`PUT policies/%2F/p {"pattern":"jobs","definition":{"dead-letter-exchange":"x","alternate-exchange":"x"}}`)
-		for _, name := range []string{"eu/jobs", "eu/other"} {
-			r.applyManifest(control.KindQueue, name, control.QueueSpec{VirtualHost: "/"})
+		declare := func(client, name string) {
+			app := r.connect(client, "/")
+			app.fill(name, 0, nil)
+			r.Check(app.ch.ExchangeDeclare(name, "fanout", true, false, false, false, nil))
 		}
-		r.applyManifest(control.KindExchange, "eu/jobs", control.ExchangeSpec{Type: control.ExchangeFanout, VirtualHost: "/"})
+		declare("root", "eu/jobs")
+		r.addOwner("eu")
+		declare("root", "eu/jobs.later")
+		declare("eu", "eu/jobs.own") // it has no right in the host of the policy
 		time.Sleep(3 * time.Second)
-		r.logged(0, "do not apply")
-		r.addClient("eu", control.ClientSpec{Admin: []string{"eu/*"}})
-		r.awaitStatus(`do not apply to queue \"eu/jobs\", exchange \"eu/jobs\", because`)
-		r.wantDelivery("eu/jobs", control.DeliveryPolicy{})
-		r.Change(control.Mutation{Verb: control.Delete, Kind: control.KindClient, Name: "eu"})
-		r.Until("the policy returns", func() bool { return r.queueNamed("eu/jobs").Spec.Delivery.DeadLetterExchange == "x" })
+		for i, want := range []string{"x", "x", ""} {
+			registry := r.Nodes[0].Registry()
+			q, e := registry.Queues[i], registry.Exchanges[i]
+			if q.Spec.Delivery.DeadLetterExchange != want || e.Spec.AlternateExchange != want {
+				t.Errorf("%s has %+v and %+v", q.Metadata.Name, q.Spec, e.Spec)
+			}
+		}
+	})
+}
+
+func TestExclusiveQueueTakesItsPolicy(t *testing.T) {
+	run(t, 1, func(r rig) {
+		r.do(`PUT exchanges/%2F/dlx {"type":"fanout"}`, `PUT queues/%2F/dead {"durable":true}`,
+			"POST bindings/%2F/e/dlx/q/dead",
+			`PUT policies/%2F/p {"pattern":"^amq\\.gen","definition":{"max-length":5,"dead-letter-exchange":"dlx"}}`)
+		app := r.connect("root", "/")
+		q, err := app.ch.QueueDeclare("", false, true, true, false, nil)
+		r.Check(err)
+		app.publish(q.Name, 25)
+		for _, d := range app.hold(q.Name, 5) {
+			r.Check(d.Reject(false))
+		}
+		r.awaitAnswer("queues/%2F/dead", `"messages":25`)
+	})
+}
+
+func TestTimeToLiveOfAPolicyActsOnNewMessagesOnly(t *testing.T) {
+	run(t, 3, func(r rig) {
+		app := r.connect("root", "/")
+		app.fill("q", 2, nil)
+		time.Sleep(5 * time.Second)
+		r.putPolicy("p", `{"message-ttl":60000}`)
+		app.fill("q", 1, nil)
+		r.putPolicy("p", `{"message-ttl":1000}`)
+		app.fill("q", 4, nil)
+		r.StopAll()
+		r.StartAll()
+		time.Sleep(10 * time.Second)
+		app = r.connect("root", "/")
+		for i := range 4 {
+			if _, found, err := app.ch.Get("q", true); err != nil || found != (i < 3) {
+				t.Fatalf("get %d has a message: %t, %v", i, found, err)
+			}
+		}
+		r.awaitAnswer("queues/%2F/q", `"messages":0`)
+	})
+}
+
+func TestLiftedDeliveryLimitReadsBack(t *testing.T) {
+	run(t, 1, func(r rig) {
+		r.do(`PUT queues/%2F/q {"durable":true,"arguments":{"x-queue-type":"quorum"}}`)
+		r.ask("root", "GET queues/%2F/q").has(200).lacks("delivery_limit")
+		r.putPolicy("p", `{"delivery-limit":-1}`)
+		r.ask("root", "GET queues/%2F/q").has(200, `"delivery_limit":"unlimited"`)
+	})
+}
+
+func TestInvalidPolicyInAManifestIsRefused(t *testing.T) {
+	run(t, 1, func(r rig) {
+		spec := control.DefinitionSpec{
+			Type: "policy", VirtualHost: "/", Name: "p", Value: `{"pattern":"","definition":{"max-lenght":1}}`,
+		}
+		if got := r.tryManifest(control.KindDefinition, "p", spec); !strings.Contains(got, "max-lenght") {
+			t.Errorf("the manifest gets %s", got)
+		}
 	})
 }
 
@@ -214,38 +278,5 @@ func TestExchangeReadsBackOnlyHowItRoutes(t *testing.T) {
 				r.ask("root", put+`"direct"}}`).has(204)
 			}
 		}
-	})
-}
-
-func TestEffectiveDefinitionShowsTheValueThatHolds(t *testing.T) {
-	run(t, 1, func(r rig) {
-		r.applyQueue("q", control.QueueSpec{Delivery: control.DeliveryPolicy{MaxLength: 5}})
-		r.putPolicy("p", `{"max-length":100}`)
-		r.ask("root", "GET queues/%2F/q").has(200, `"effective_policy_definition":{"max-length":5}`)
-	})
-}
-
-func TestPolicyThatCannotBeAppliedIsNotWrittenAgain(t *testing.T) {
-	run(t, 1, func(r rig) {
-		r.connect("root", "/").fill("q", 1, nil)
-		time.Sleep(2 * time.Second)
-		r.storePolicy(`{"pattern":"","definition":{"message-ttl":1000}}`)
-		r.awaitStatus("cannot be applied")
-		time.Sleep(25 * time.Second)
-		r.logged(0, `from=policies`)
-		if !strings.Contains(r.clusterStatus(), "cannot be applied") {
-			t.Error("the notice is gone")
-		}
-	})
-}
-
-func TestPolicyThatTheRegistryRefusesIsWrittenOnce(t *testing.T) {
-	run(t, 1, func(r rig) {
-		r.connect("root", "/").fill("q", 1, amqp091.Table{"x-queue-type": "stream"})
-		time.Sleep(2 * time.Second)
-		r.storePolicy(`{"pattern":"","definition":{"max-age":"1s"}}`)
-		r.awaitStatus("cannot be applied")
-		time.Sleep(25 * time.Second)
-		r.logged(1, `from=policies`)
 	})
 }

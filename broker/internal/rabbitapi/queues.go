@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"weida/broker/control"
+	"weida/broker/internal/access"
 	"weida/broker/internal/httpapi"
 	"weida/broker/wire"
 	"weida/internal/admin/adminclient"
@@ -152,7 +153,13 @@ func (r *request) purge() error {
 	if q := r.storedQueue(full); q != nil && httpapi.MaySee(r.who, full) && r.isOfOuterHost(full, q.Spec.VirtualHost) {
 		return notFound("queue", full)
 	}
-	if _, err := r.admin().Purge(r.ctx, full, false); err != nil {
+	var err error
+	if !r.who.May(access.Admin, full) && r.who.May(access.Consume, full) { // a consumer can discard the messages too
+		err = r.topologyHost().Purge(r.name)
+	} else {
+		_, err = r.admin().Purge(r.ctx, full, false)
+	}
+	if err != nil {
 		return passOn(err)
 	}
 	r.w.WriteHeader(http.StatusNoContent)
@@ -169,11 +176,13 @@ type queue struct {
 	Policy         string `json:"policy,omitzero"`
 	OperatorPolicy string `json:"operator_policy,omitzero"`
 	// Effective has the values of policies and defaults. NServiceBus waits for a minute if it is absent.
-	Effective table    `json:"effective_policy_definition"`
-	State     string   `json:"state"`
-	Node      string   `json:"node,omitzero"`
-	Leader    string   `json:"leader,omitzero"`
-	Members   []string `json:"members,omitempty"`
+	Effective table `json:"effective_policy_definition"`
+	// DeliveryLimit is present only if a policy lifts that limit.
+	DeliveryLimit string   `json:"delivery_limit,omitzero"`
+	State         string   `json:"state"`
+	Node          string   `json:"node,omitzero"`
+	Leader        string   `json:"leader,omitzero"`
+	Members       []string `json:"members,omitempty"`
 
 	*depth
 	Consumers *uint64  `json:"consumers,omitzero"`
@@ -198,7 +207,7 @@ func (r *request) newQueueView() *queueView {
 func (v *queueView) of(row queueRow, r reading) *queue {
 	spec, q := &row.Spec, &v.queue
 	*q = queue{
-		place: row.place, Type: rabbitspec.TypeOf(spec), Durable: spec.Durability == control.Flushed || spec.Stream,
+		place: row.place, Type: spec.RabbitMQType(), Durable: spec.Durability == control.Flushed || spec.Stream,
 		AutoDelete: spec.Lifetime.AutoDelete, Exclusive: spec.IsExclusive(), State: "down", Members: q.Members[:0],
 		Arguments: table(rabbitspec.Arguments(q.Arguments[:0]).AppendQueue(spec, row.prefix)),
 	}
@@ -227,11 +236,14 @@ func (v *queueView) of(row queueRow, r reading) *queue {
 // showDeclared replaces the flags and arguments that describe the queue's spec by those of its declare.
 func (q *queue) showDeclared(row queueRow) {
 	declared := definitions.ReadBack(row.Queue, row.prefix)
-	applied := definitions.AppliedTo(&row.Spec)
+	applied := row.Spec.PolicyRecord()
 	q.Durable = declared.Durable
 	q.AutoDelete = declared.AutoDelete
 	q.Arguments = table(declared.Arguments.Arguments())
 	q.Policy = applied.Policy
 	q.OperatorPolicy = applied.OperatorPolicy
 	q.Effective = table(declared.Beyond(&row.Spec, row.prefix).Arguments())
+	if applied.Definition["delivery-limit"] != nil && row.Spec.Delivery.MaxAttempts == 0 {
+		q.DeliveryLimit = "unlimited"
+	}
 }

@@ -34,7 +34,7 @@ func TestDeadMessagesAreCounted(t *testing.T) {
 			r.Check(d.Reject(false))
 		}
 		r.Until("two dead messages wait", func() bool {
-			return r.ask("root", "GET queues/%2F/orders?columns=messages,messages_dlx").body == `{"messages":0,"messages_dlx":2}`
+			return r.ask("root", "GET queues/%2F/orders?columns=messages,messages_dlx").body == `{"messages":2,"messages_dlx":2}`
 		})
 	})
 }

@@ -123,6 +123,10 @@ func (r rig) connect(client, host string) app {
 func (a app) fill(queue string, n int, arguments amqp091.Table) {
 	_, err := a.ch.QueueDeclare(queue, true, false, false, false, arguments)
 	a.Check(err)
+	a.publish(queue, n)
+}
+
+func (a app) publish(queue string, n int) {
 	for range n {
 		confirm, err := a.ch.PublishWithDeferredConfirm("", queue, true, false, amqp091.Publishing{Body: []byte("body")})
 		if a.Check(err); !confirm.Wait() {

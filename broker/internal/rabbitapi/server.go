@@ -16,6 +16,7 @@ import (
 	"slices"
 	"strings"
 
+	"weida/broker/control"
 	"weida/broker/internal/access"
 	"weida/broker/internal/declare"
 	"weida/broker/internal/httpapi"
@@ -154,6 +155,7 @@ func Serve(s *Server, w http.ResponseWriter, c *httpapi.Call) (err error) {
 		method = http.MethodGet
 	}
 	segments := strings.Split(strings.TrimSuffix(strings.TrimPrefix(c.URL.EscapedPath(), Prefix), "/"), "/")
+	nameDefaultExchange(segments)
 	for i, rt := range routes {
 		if pattern := strings.Split(rt.path, "/"); rt.method == method && fits(pattern, segments) {
 			if err := r.readPath(pattern, segments); err != nil {
@@ -168,6 +170,17 @@ func Serve(s *Server, w http.ResponseWriter, c *httpapi.Call) (err error) {
 		}
 	}
 	return unsupported(method, segments)
+}
+
+// nameDefaultExchange replaces the empty name of an exchange in the segments of a path.
+func nameDefaultExchange(segments []string) {
+	for i := 2; i < len(segments); i++ {
+		isExchange := (segments[0] == "exchanges" && i == 2) ||
+			(segments[0] == "bindings" && (i == 3 || i == 5) && segments[i-1] == "e")
+		if isExchange && segments[i] == "" {
+			segments[i] = control.DefaultExchange
+		}
+	}
 }
 
 func fits(pattern, segments []string) bool {

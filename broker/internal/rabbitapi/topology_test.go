@@ -12,6 +12,7 @@ import (
 
 	"weida/broker"
 	"weida/broker/control"
+	"weida/internal/admin/adminclient"
 	"weida/internal/cluster/feature"
 	"weida/internal/testhook"
 )
@@ -229,7 +230,6 @@ func TestPoliciesChangeQueuesAndExchanges(t *testing.T) {
 		app.fill("a.jobs", 3, own)
 		app.fill("other", 0, nil)
 		before := r.queueNamed("shop/a.jobs").Spec.Delivery
-		before.MaxLengthBytes = 0 // a default that a policy has replaced does not return
 		r.ask("root", `PUT exchanges/shop/dead {"type":"fanout"}`).has(201)
 		r.ask("root", `PUT exchanges/shop/in.jobs`).has(201)
 
@@ -297,7 +297,7 @@ func TestPolicyGrantsNoRoute(t *testing.T) {
 		r.addOwner("shop")
 		r.ask("root", `PUT policies/%2F/p {"pattern":"","definition":{"dead-letter-exchange":"dead"}}`).has(201)
 		r.ask("shop", "PUT queues/%2F/shop%2Fsmuggled").has(201)
-		if spec := r.queueNamed("shop/smuggled").Spec; spec.Policies != "" {
+		if spec := r.queueNamed("shop/smuggled").Spec; spec.Delivery.KeepsDeadLetters() {
 			r.T.Errorf("a queue of another host has %+v", spec)
 		}
 
@@ -328,26 +328,29 @@ func TestPolicyGrantsNoRoute(t *testing.T) {
 			}
 		}
 		r.ask("root", `PUT policies/shop/p {"pattern":"","definition":{"dead-letter-exchange":"dead"}}`).has(201)
-		routes("shop/own by shop;shop/dead by ;")
+		routes("shop/own by shop;shop/own by shop;")
 		policies := strconv.Quote(r.queueNamed("shop/q").Spec.Policies)
 		put(`{"virtualHost":"/","policies":`+policies+`}`).has(403, "spec.policies")
 		put(`{"drainDeadline":"1h"}`).has(200)
-		routes("shop/dead by ;shop/dead by ;")
+		routes("shop/dead by ;shop/own by shop;")
 		put(`{"delivery":{"deadLetterExchange":"shop/own"}}`).has(200)
 		r.ask("root", "DELETE policies/shop/p").has(204)
 		routes("shop/own by shop;shop/own by shop;")
 	})
 }
 
-func TestDefaultsDoNotUndoAPolicyWithTheirValue(t *testing.T) {
+func TestDefaultsDoNotUndoAPolicy(t *testing.T) {
 	run(t, 1, func(r rig) {
 		r.applyDefaults("*", control.DeliveryPolicy{MaxLength: 50})
-		r.ask("root", `PUT policies/%2F/p {"pattern":"^a","definition":{"max-length":50}}`).has(201)
-		r.ask("root", "PUT queues/%2F/a").has(201)
-		r.ask("root", "PUT queues/%2F/b").has(201)
-		if a, b := r.queueNamed("a"), r.queueNamed("b"); a.Status.Defaults != nil || b.Status.Defaults == nil {
-			r.T.Errorf("the queues have the defaults %+v and %+v", a.Status.Defaults, b.Status.Defaults)
-		}
+		r.do(`PUT policies/%2F/p {"pattern":"^a","definition":{"max-length":50}}`, "PUT queues/%2F/a")
+		r.applyDefaults("*", control.DeliveryPolicy{MaxLength: 5})
+		outdated, err := r.Admin(0).OutdatedQueues(r.Ctx)
+		r.Check(err)
+		_, err = r.Admin(0).UpdateQueue(r.Ctx, &outdated[0], adminclient.ChangeOptions{})
+		r.Check(err)
+		r.wantDelivery("a", control.DeliveryPolicy{MaxLength: 50})
+		r.do("DELETE policies/%2F/p")
+		r.wantDelivery("a", control.DeliveryPolicy{MaxLength: 5})
 	})
 }
 
@@ -365,7 +368,7 @@ func TestChangesNeedTheirClusterVersion(t *testing.T) {
 	}, func(c *broker.Config) { testhook.Of(c).VersionLimit = feature.Definitions - 1 })
 }
 
-func TestPolicyCutsNoHistoryAndDeletesNoBacklog(t *testing.T) {
+func TestBelowVersion12PolicyCutsNoHistoryAndDeletesNoBacklog(t *testing.T) {
 	run(t, 1, func(r rig) {
 		app, stream := r.connect("root", "/"), amqp091.Table{"x-queue-type": "stream"}
 		app.fill("full", 1, stream)
@@ -374,7 +377,7 @@ func TestPolicyCutsNoHistoryAndDeletesNoBacklog(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		r.unchanged(func() {
 			r.ask("root", `PUT policies/%2F/p {"pattern":"","definition":{"message-ttl":1000}}`).has(400, "backlog")
-			r.ask("root", `PUT policies/%2F/p {"pattern":"","definition":{"max-age":"1s"}}`).has(400, "full", "cut-history")
+			r.ask("root", `PUT policies/%2F/p {"pattern":"","definition":{"max-age":"1s"}}`).has(400, "full")
 			r.ask("root", `PUT policies/%2F/p {"pattern":"","definition":{"max-length-bytes":1}}`).has(400, "full")
 		})
 		r.ask("root", `PUT policies/%2F/f {"pattern":"^f","definition":{"max-age":"30D","max-length-bytes":9000}}`).has(201)
@@ -387,7 +390,7 @@ func TestPolicyCutsNoHistoryAndDeletesNoBacklog(t *testing.T) {
 				r.T.Errorf("%s has %+v", name, h)
 			}
 		}
-	})
+	}, version11)
 }
 
 func TestPublishAndGet(t *testing.T) {

@@ -21,7 +21,9 @@ import (
 
 // changeHost returns the virtual host in the path, once this node knows all earlier changes.
 func (r *request) changeHost() (*topology.Host, error) {
-	return r.topologyHost(), r.checkHost()
+	h, err := r.topologyHost(), r.checkHost()
+	h.Missing = r.isMissingHost()
+	return h, err
 }
 
 func (r *request) topologyHost() *topology.Host {

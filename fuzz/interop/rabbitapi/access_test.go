@@ -3,6 +3,7 @@
 package rabbitapi
 
 import (
+	"context"
 	"crypto/rand"
 	"crypto/sha512"
 	"encoding/base64"
@@ -24,11 +25,16 @@ import (
 
 // exchange sends a request such as `PUT users/a {"tags":""}`, and returns the status and the JSON of its response.
 func (s server) exchange(t *testing.T, line string) (status int, body any) {
+	return s.request(t.Context(), t, user, s.password, line)
+}
+
+// request is exchange for any user.
+func (s server) request(ctx context.Context, t *testing.T, name, password, line string) (status int, body any) {
 	method, rest, _ := strings.Cut(line, " ")
 	path, sent, _ := strings.Cut(rest, " ")
-	req, err := http.NewRequestWithContext(t.Context(), method, s.api+"/api/"+path, strings.NewReader(sent))
+	req, err := http.NewRequestWithContext(ctx, method, s.api+"/api/"+path, strings.NewReader(sent))
 	must(t, err)
-	req.SetBasicAuth(user, s.password)
+	req.SetBasicAuth(name, password)
 	req.Header.Set("Content-Type", "application/json")
 	response, err := s.http.Do(req)
 	must(t, err)

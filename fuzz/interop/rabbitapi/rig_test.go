@@ -57,7 +57,9 @@ type server struct {
 }
 
 // startWeida starts three nodes, and returns the first.
-func startWeida(t *testing.T) server {
+func startWeida(t *testing.T) server { return startWeidaOf(t, 3) }
+
+func startWeidaOf(t *testing.T, nodes int) server {
 	dir, company := t.TempDir(), testca.New(t)
 	pair, pairFile := company.Server(x509.ECDSA), filepath.Join(dir, "pair.pem")
 	s := server{password: control.TokenPrefix + rand.Text(), authority: filepath.Join(dir, "root.pem")}
@@ -77,7 +79,7 @@ func startWeida(t *testing.T) server {
 			f["certificate"] = map[string]string{"chain": pairFile, "key": pairFile}
 		}
 	}
-	s.cluster = testbed.Launch(t, testbed.Options{Bin: bin, Nodes: 3, AMQP: true, Configure: configure})
+	s.cluster = testbed.Launch(t, testbed.Options{Bin: bin, Nodes: nodes, AMQP: true, Configure: configure})
 	x := s.cluster.Nodes[0]
 	s.amqp, s.api, s.loopback = x.AMQP, "https://"+ports[0].TCP, x.Admin
 	key, err := endpoint.NewIdentity(user)

@@ -114,9 +114,6 @@ func TestTerraformKeepsImportedQueues(t *testing.T) {
 	s := startWeida(t)
 	s.awaitWrites(t)
 	s.weida(t, s.weida(t, file, "import", "rabbitmq", "-"), "apply", "-f", "-")
-	if status, body := s.exchange(t, "POST definitions "+file); status != http.StatusNoContent {
-		t.Fatalf("the definitions get %d %v", status, body)
-	}
 	state := filepath.Join(t.TempDir(), "state.json")
 	out, err := exec.CommandContext(t.Context(), goProgram(t, "terraform"), s.loopback, "guest", "guest", state).Output()
 	if err != nil || strings.Contains(string(out), "replace") || strings.Contains(string(out), "queue jobs") {

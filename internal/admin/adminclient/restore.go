@@ -5,17 +5,12 @@ import (
 	"errors"
 	"net/http"
 	"net/url"
-	"time"
 
 	"weida/broker/control"
 	"weida/internal/admin/status"
 )
 
 const restorePath = "/v1/cluster/restore"
-
-// LoadingLifetime replaces the lifetime of a queue that could expire before the restore is complete. By this value a
-// later run knows the queue from one that the operator has created.
-var LoadingLifetime = control.Lifetime{Expires: control.Duration(364*24*time.Hour + time.Second)}
 
 // Restore returns whether the cluster waits for the end of its restore, and which AMQP defaults it keeps. A node of an
 // earlier release lacks the route, and has the defaults of its cluster version.

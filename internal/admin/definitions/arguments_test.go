@@ -17,7 +17,7 @@ func TestEveryArgumentIsImportedOrNamed(t *testing.T) {
 		if err != nil {
 			return err.Error()
 		}
-		return fmt.Sprint(r.Queues, r.Notes)
+		return fmt.Sprint(r.Queues, r.Others, r.Notes)
 	}
 	plain := imported("", "")
 	for _, name := range append(rabbitspec.QueueArguments(), "x-unknown") {

@@ -21,11 +21,8 @@ type Options struct {
 	KeepArguments bool   // a queue's argument wins over a policy
 	Passwords     bool   // the clients get the passwords of their users, and no key
 	TagsAndLimits bool   // the clients get roles for the tags of their users, and their limits of connections
-	Declared      bool   // resources record their declares and policies, which needs cluster version 11
+	Declared      bool   // resources record their declares
 	Development   bool   // guest keeps its password, tags can give a role, and no note names a flag
-
-	// StoredPolicies names the virtual hosts that have stored policies. The file's policies are left out for them.
-	StoredPolicies []string
 
 	// Prune takes the access away from those of the Existing clients that an import has made and the file lacks.
 	Prune    bool
@@ -44,11 +41,10 @@ type converter struct {
 	o        Options
 	file     *file
 	hosts    hostTable
-	policies []compiledPolicy // the highest priority first
+	policies []importedPolicy
 	noted    map[string]bool
 	rights   map[string]right // by expression
 	lists    map[listKey]permissionList
-	builders []*queueBuilder // one for each of Result.Queues
 }
 
 // Convert converts the text of a file. An error about its content has the line.
@@ -64,15 +60,11 @@ func Convert(text []byte, o Options) (*Result, error) {
 	if c.findHosts(); o.SoleHost && c.hosts.hasPrefixes() {
 		return nil, errors.New("--sole-vhost is for a file that has only the default virtual host, and this one has others")
 	}
-	c.compilePolicies()
-	if err := cmp.Or(c.convertQueues(), c.convertExchanges(), c.convertDefaults()); err != nil {
+	c.convertHosts()
+	if err := cmp.Or(c.convertPolicies(), c.convertQueues(), c.convertExchanges()); err != nil {
 		return nil, err
 	}
 	c.convertBindings()
-	if o.Declared {
-		c.recordQueues()
-		c.markDefaults()
-	}
 	if err := c.convertUsers(); err != nil {
 		return nil, err
 	}
@@ -138,7 +130,6 @@ func (c *converter) noteRest() {
 	}{
 		{"queues", len(c.Queues), control.QueuesMax},
 		{"exchanges", len(c.Exchanges), control.ExchangesMax},
-		{"queue defaults", len(c.QueueDefaults), control.QueueDefaultsMax},
 		{"clients", len(c.Clients), control.ClientsMax},
 	} {
 		if limit.count > limit.most {

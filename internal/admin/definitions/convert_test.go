@@ -7,7 +7,7 @@ import (
 	"testing"
 	"unicode/utf16"
 
-	"weida/internal/rabbitspec"
+	"weida/broker/control"
 )
 
 func convert(t *testing.T, text string, o Options) *Result {
@@ -18,6 +18,30 @@ func convert(t *testing.T, text string, o Options) *Result {
 		t.Fatal(err)
 	}
 	return r
+}
+
+// applied returns the specs that the queues have once the result is applied.
+func applied(t *testing.T, r *Result) (specs []control.QueueSpec) {
+	t.Helper()
+	s := control.NewState()
+	s.Apply(1, control.Command{Raise: &control.Raise{To: control.MaxClusterVersion}})
+	apply := func(m control.Mutation) control.Result {
+		m.Verb = control.Apply
+		m.At = 1
+		res := s.Apply(s.Version()+1, control.Command{Mutation: &m})
+		if res.Err != nil {
+			t.Fatal(res.Err)
+		}
+		return res
+	}
+	for _, d := range r.Others[control.KindDefinition] {
+		spec := parseText[control.DefinitionSpec](string(d.Spec))
+		apply(control.Mutation{Kind: control.KindDefinition, Name: d.Name, Definition: &spec})
+	}
+	for _, q := range r.Queues {
+		specs = append(specs, apply(control.Mutation{Kind: control.KindQueue, Name: q.Name, Queue: &q.Spec}).Queue.Spec)
+	}
+	return specs
 }
 
 func yamlOf(t *testing.T, r *Result) string {
@@ -57,7 +81,7 @@ func TestPolicies(t *testing.T) {
 		},
 		"same priority": {
 			policies: all(`"max-length":1`) + "," + policy("q", "", "all", 0, `"max-length":2`),
-			want:     `{"maxLength":1} 0`, note: "the same priority",
+			want:     `{"maxLength":1} 0`,
 		},
 		"other kinds": {
 			policies: policy("p", "", "exchanges", 0, `"max-length":1`) + "," +
@@ -74,11 +98,10 @@ func TestPolicies(t *testing.T) {
 		"mirrors":        {policies: all(`"ha-mode":"all"`), want: `{} 0`, note: "ha-mode; --replicas"},
 		"lower argument": {arguments: `"x-max-length":5`, policies: all(`"max-length":9`), want: `{"maxLength":5} 0`},
 		"lower policy": {
-			arguments: `"x-max-length":5`, policies: all(`"max-length":2`), want: `{"maxLength":2} 0`, note: "still state",
+			arguments: `"x-max-length":5`, policies: all(`"max-length":2`), want: `{"maxLength":2} 0`,
 		},
 		"kept argument": {
 			arguments: `"x-max-length":5`, policies: all(`"max-length":2`), keep: true, want: `{"maxLength":5} 0`,
-			note: "keeps x-max-length 5",
 		},
 		"operator": {
 			policies: all(`"max-length":9,"message-ttl":1000`), operator: `"max-length":3,"message-ttl":2000`,
@@ -105,42 +128,13 @@ func TestPolicies(t *testing.T) {
 			r := convert(t, fmt.Sprintf(`{"queues":[{"name":"jobs","arguments":{%s}}],"policies":[%s],"parameters":[
 				{"component":"operator_policy","name":"o","value":{"pattern":"","definition":{%s}}}]}`,
 				c.arguments, c.policies, c.operator), Options{KeepArguments: c.keep})
-			spec := r.Queues[0].Spec
+			spec := applied(t, r)[0]
 			delivery, _ := json.Marshal(spec.Delivery)
 			if got := fmt.Sprintf("%s %d", delivery, spec.Limits.Messages); got != c.want {
 				t.Errorf("got %s, want %s", got, c.want)
 			}
 			wantNotes(t, r, c.note)
 		})
-	}
-}
-
-// On RabbitMQ, a policy does not change what an application has to declare.
-func TestDeclaresMatchDespitePolicies(t *testing.T) {
-	const policy = `"max-length":2,"message-ttl":0,"delivery-limit":3,"overflow":"reject-publish"`
-	for _, arguments := range []string{
-		`"x-max-length":5,"x-message-ttl":1000,"x-delivery-limit":-1`,
-		`"x-max-length":1`,
-		`"x-max-length":5,"x-overflow":"drop-head"`,
-		`"x-max-length":5,"x-overflow":"reject-publish-dlx"`,
-		`"x-max-length":1,"x-weida-group-concurrency":1`,
-	} {
-		r := convert(t, fmt.Sprintf(`{"queues":[{"name":"jobs","durable":true,"type":"quorum","arguments":{%s}}],
-			"policies":[{"name":"p","pattern":"","definition":{%s}}]}`, arguments, policy), Options{})
-		declare := rabbitspec.Queue{Durable: true}
-		for entry := range strings.SplitSeq(strings.ReplaceAll(arguments, `"`, ""), ",") {
-			a := rabbitspec.Argument{Kind: rabbitspec.Integer}
-			a.Name, a.Text, _ = strings.Cut(entry, ":")
-			declare.Arguments = append(declare.Arguments, a)
-		}
-		have := &r.Queues[0].Spec
-		want, err := declare.Spec("")
-		if err == nil {
-			err = declare.Compare("jobs", have, &want)
-		}
-		if err != nil || !have.Delivery.TTLZero || have.Delivery.MaxLength+have.Limits.Messages > 2 {
-			t.Errorf("%s gives %+v; %v", arguments, *have, err)
-		}
 	}
 }
 
@@ -241,12 +235,12 @@ func TestMessageGroupsNeverCostTheirQueue(t *testing.T) {
 		{"name":"c","arguments":{"x-weida-group-messages":5}}],
 		"policies":[{"name":"p","pattern":".*","definition":{"max-length":9}}]}`, Options{})
 	var got []string
-	for _, q := range r.Queues {
-		p := q.Spec.Delivery
-		got = append(got, fmt.Sprint(q.Name, p.GroupConcurrency, p.MaxLength, q.Spec.Limits.Messages))
+	for i, spec := range applied(t, r) {
+		p := spec.Delivery
+		got = append(got, fmt.Sprint(r.Queues[i].Name, p.GroupConcurrency, p.MaxLength, spec.Limits.Messages))
 	}
 	if want := "a1 0 0, b0 9 0, c0 9 0"; strings.Join(got, ", ") != want {
 		t.Errorf("got %q, want %s", got, want)
 	}
-	wantNotes(t, r, "its length is left out", "does not go with singleActiveConsumer", "groupMessages needs")
+	wantNotes(t, r, "does not go with singleActiveConsumer", "groupMessages needs")
 }

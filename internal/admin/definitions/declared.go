@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"maps"
+	"slices"
 	"strings"
 
 	"weida/broker/control"
@@ -82,13 +83,10 @@ type Declared struct {
 	AutoDelete bool  `json:"auto_delete,omitzero"`
 	Arguments  Table `json:"arguments,omitzero"`
 
-	// Policy has given an exchange the alternate exchange Alternate.
+	// Policy matches an exchange, and has given it the alternate exchange Alternate.
 	Policy    string `json:"policy,omitzero"`
 	Alternate string `json:"alternate-exchange,omitzero"`
-	// Absent has the name in place of Policy while the cluster lacks that policy, as after a restore.
-	Absent string `json:"absent,omitzero"`
-	// Imported has the name in place of Policy after an import.
-	Imported string `json:"imported,omitzero"`
+	Exempt    bool   `json:"exempt,omitzero"` // the exchange takes no policy
 }
 
 // String returns the text for a spec.
@@ -110,10 +108,7 @@ func DeclaredQueue(q *control.Queue, prefix string) (_ Declared, recorded bool) 
 	}
 	maps.Copy(d.Arguments, effectiveArguments(new(q.OwnSpec()), prefix))
 	maps.Copy(d.Arguments, TableOf(rabbitspec.IgnoredRetries(&q.Spec)))
-	if hasGroups(&q.Spec) {
-		addDeclaredLengths(d.Arguments, &q.Spec)
-	}
-	for name, value := range AppliedTo(&q.Spec).Own {
+	for name, value := range q.Spec.PolicyRecord().Own {
 		d.Arguments.set(name, value)
 	}
 	return d, false
@@ -124,17 +119,33 @@ func effectiveArguments(s *control.QueueSpec, prefix string) Table {
 }
 
 // Beyond returns the values that a queue has beyond its declare, from policies or defaults, with the keys of a policy.
-// Without a record, it also has a value of the queue that overrules a policy's, because an import may have left that.
 func (d Declared) Beyond(s *control.QueueSpec, prefix string) Table {
 	beyond, effective := make(Table), effectiveArguments(s, prefix)
-	maps.Copy(beyond, AppliedTo(s).Definition)
-	for _, key := range carriedKeys {
-		overrules := beyond[key] != nil && s.DeclaredArguments == ""
-		if value := effective["x-"+key]; value != nil && (overrules || !bytes.Equal(value, d.Arguments["x-"+key])) {
+	for _, key := range control.EffectiveKeys {
+		if value := effective["x-"+key]; value != nil && !bytes.Equal(value, d.Arguments["x-"+key]) {
 			beyond[key] = value
 		}
 	}
+	maps.Copy(beyond, s.PolicyRecord().Definition)
 	return beyond
+}
+
+// Outdated is rabbitspec.Outdated without the values that a queue had from policies, which no declare states.
+func Outdated(before, after *control.QueueSpec) rabbitspec.Arguments {
+	own := before.PolicyRecord().Own
+	return slices.DeleteFunc(rabbitspec.Outdated(before, after), func(a rabbitspec.Argument) bool {
+		_, decided := own[a.Name]
+		return decided && string(own[a.Name]) != a.Text && string(own[a.Name]) != quoted(a.Text)
+	})
+}
+
+// record returns the DeclaredArguments of a queue or an exchange of a file.
+func (c *converter) record(subject string, d Declared) string {
+	if control.ValidateExchange("any", control.ExchangeSpec{DeclaredArguments: d.String()}) != nil {
+		c.note(subject, "its arguments are too long to be read back as they were declared")
+		return ""
+	}
+	return d.String()
 }
 
 // DeclaredExchange is DeclaredQueue for an exchange.

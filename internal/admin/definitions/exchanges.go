@@ -59,6 +59,10 @@ func (c *converter) noteUnlistedExchanges(listed map[string]bool) {
 	for _, e := range c.Exchanges {
 		check(e.Spec.AlternateExchange)
 	}
+	for _, p := range c.policies {
+		check(p.host.prefix + p.Value.Definition.Text(keyDeadLetterExchange))
+		check(p.host.prefix + p.Value.Definition.Text(keyAlternate))
+	}
 }
 
 // usedStandardExchanges returns those that a binding names, to which a policy gives an alternate exchange, or that a
@@ -82,11 +86,10 @@ func (c *converter) usedStandardExchanges() (list []exchange) {
 			}
 		}
 	}
-	for _, p := range c.policies {
+	for _, prefix := range c.hosts.prefixes {
 		for _, name := range slices.Sorted(maps.Keys(routing.StandardExchanges)) {
-			h := c.hosts.byName[p.host]
-			if h != nil && !p.definition.Field(keyAlternate).IsNull() && p.appliesTo(h, exchangeKind, name) {
-				add(p.host, name)
+			if h := c.hosts.byPrefix[prefix]; c.policyWith(keyAlternate, h, name) {
+				add(h.name, name)
 			}
 		}
 	}
@@ -104,8 +107,7 @@ func (c *converter) convertExchange(h *host, e exchange) error {
 		c.note(subject, "left out, because the exchange type %s is not supported", shown(e.exchangeType))
 		return nil
 	}
-	policy := c.policyFor(h, exchangeKind, e.name, false)
-	alternate := firstSet(e.arguments.Field(keyAlternate), policy.definition.Field(keyAlternate))
+	alternate := e.arguments.Field(keyAlternate)
 	if !c.hosts.owns(h, alternate.Text()) {
 		c.note(subject, "its alternate exchange is left out, because that name belongs to another virtual host")
 	} else if !alternate.IsNull() {
@@ -127,8 +129,8 @@ func (c *converter) convertExchange(h *host, e exchange) error {
 		return nil
 	}
 	rabbitspec.RecordHost(&spec.VirtualHost, h.prefix, name)
-	if c.o.Declared {
-		spec.DeclaredArguments = c.exchangeRecord(subject, e, policy, &spec)
+	if c.o.Declared && rabbitspec.StandardType(e.name) == "" {
+		spec.DeclaredArguments = c.record(subject, e.declared())
 	}
 	h.exchanges.sorted = append(h.exchanges.sorted, e.name)
 	c.Exchanges = append(c.Exchanges,

@@ -3,10 +3,13 @@ package definitions
 import (
 	"cmp"
 	"errors"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
 
+	"weida/broker/control"
+	"weida/internal/lists"
 	"weida/internal/text/input/document"
 )
 
@@ -35,6 +38,8 @@ type file struct {
 
 type virtualHost struct {
 	name, defaultQueueType string
+	description            string
+	tags                   []string
 	limits                 limits
 }
 
@@ -216,7 +221,9 @@ func (r *reader) hostOf(entry document.Value) string {
 
 func (r *reader) virtualHost(name string, v document.Value) virtualHost {
 	queueType := cmp.Or(v.Field("default_queue_type").Text(), v.Field("metadata").Field("default_queue_type").Text())
-	return virtualHost{name, queueType, r.limits(v.Field("limits"))}
+	description := cmp.Or(v.Field("description").Text(), v.Field("metadata").Field("description").Text())
+	tags := lists.Map(v.Field("metadata").Field("tags").Items(), document.Value.Text)
+	return virtualHost{name, queueType, description, tags, r.limits(v.Field("limits"))}
 }
 
 // limits takes an object, or a list of objects or of pairs.
@@ -288,14 +295,14 @@ func (r *reader) readPolicy(entry, v document.Value, operator bool) {
 func (r *reader) policyOf(v document.Value, operator bool) policy {
 	p := policy{
 		pattern: r.text(v.Field("pattern")), operator: operator,
-		applyTo: r.oneOf(v.Field("apply-to"), "all",
-			"all", "exchanges", "queues", "classic_queues", "quorum_queues", "streams"),
+		applyTo:    r.oneOf(v.Field("apply-to"), "all", control.PolicyTargets...),
 		definition: r.table(v.Field("definition")),
 	}
 	if priority := v.Field("priority"); !priority.IsNull() {
 		var err error
-		if p.priority, err = strconv.ParseFloat(priority.Text(), 64); err != nil {
-			r.fail(priority.Expected("a number"))
+		p.priority, err = strconv.ParseFloat(priority.Text(), 64)
+		if err != nil || p.priority != math.Trunc(p.priority) || math.Abs(p.priority) > 1<<53 {
+			r.fail(priority.Expected("a whole number"))
 		}
 	}
 	return p
@@ -363,3 +370,6 @@ func (r *reader) readBinding(v document.Value) {
 		key:        r.textOr(v.Field("routing_key"), ""), arguments: r.table(v.Field("arguments")),
 	})
 }
+
+// isVersion3 reports whether RabbitMQ 3 has written the file.
+func (f *file) isVersion3() bool { return strings.HasPrefix(f.version, "3.") }

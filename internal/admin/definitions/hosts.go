@@ -1,12 +1,14 @@
 package definitions
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"strings"
 
 	"weida/broker/control"
 	"weida/internal/admin/wording"
+	"weida/internal/protocol/routing"
 	"weida/internal/rabbitspec"
 )
 
@@ -43,6 +45,9 @@ func (c *converter) findHosts() {
 	for _, p := range f.permissions {
 		c.addHost(virtualHost{name: p.host})
 	}
+	for _, p := range f.policies {
+		c.addHost(virtualHost{name: p.host})
+	}
 	for _, p := range f.parameters {
 		if h := c.hosts.byName[p.host]; h != nil && p.component == hostLimits {
 			h.limits = p.limits
@@ -51,7 +56,6 @@ func (c *converter) findHosts() {
 	c.hosts.prefixes = slices.Sorted(maps.Keys(c.hosts.byPrefix))
 	for _, prefix := range c.hosts.prefixes {
 		c.noteHostLimits(c.hosts.byPrefix[prefix])
-		c.noteDefaultType(c.hosts.byPrefix[prefix])
 	}
 	if f.hostIsGuessed {
 		c.note("virtual host", "the file names none, so it is /%s", c.flagHint("--vhost chooses another"))
@@ -90,11 +94,35 @@ func (c *converter) noteHostLimits(h *host) {
 	}
 }
 
-func (c *converter) noteDefaultType(h *host) {
-	if kind := typeNamed(h.defaultQueueType); kind == quorum || kind == stream {
-		c.note("virtual host "+shown(h.name), "only the queues of this file get its default type %s; for later ones, "+
-			"set it through RabbitMQ's management API", kind)
+// convertHosts creates the virtual hosts. The default one exists, so it gets a Definition only for a default type.
+func (c *converter) convertHosts() {
+	for _, prefix := range c.hosts.prefixes {
+		h := c.hosts.byPrefix[prefix]
+		record := hostRecord{h.description, append([]string{}, h.tags...), typeNamed(h.defaultQueueType)}
+		if !slices.Contains([]string{classic, quorum, stream}, record.DefaultQueueType) {
+			record.DefaultQueueType = ""
+		}
+		isOuter := func(other string) bool { return other != "" && other != prefix && strings.HasPrefix(prefix, other) }
+		switch subject := "virtual host " + shown(h.name); {
+		case prefix == "" && cmp.Or(record.DefaultQueueType, classic) == classic:
+		case slices.ContainsFunc(c.hosts.prefixes, isOuter):
+			c.note(subject, "it is not created, because its names lie within another one; later queues get no default type")
+		default:
+			name := h.name
+			if prefix == "" {
+				name = "/"
+			}
+			c.addDefinition(subject,
+				control.DefinitionSpec{Type: routing.HostDefinition, VirtualHost: name, Value: textOf(record)})
+		}
 	}
+}
+
+// hostRecord is the value of a virtual host's Definition.
+type hostRecord struct {
+	Description      string   `json:"description"`
+	Tags             []string `json:"tags"`
+	DefaultQueueType string   `json:"default_queue_type,omitempty"`
 }
 
 func (t hostTable) hasPrefixes() bool {

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"weida/broker/control"
-	"weida/internal/protocol/routing"
+	"weida/internal/text/pattern"
 )
 
 // PermissionIn returns the lists of a client that stand for one permission in the virtual host with a prefix. Unlike
@@ -38,15 +38,7 @@ func PermissionIn(prefix, configure, write, read string) (spec control.ClientSpe
 		toQueues = c.permitted(".*")
 	}
 	h := &host{prefix: prefix}
-	list := func(r right, names *nameSet) []string {
-		patterns := c.newList(h, r, names).patterns
-		for i, pattern := range patterns {
-			if start, isPrefix := strings.CutSuffix(pattern, "*"); isPrefix && prefix == "" {
-				patterns[i] = start + routing.DefaultHostPattern
-			}
-		}
-		return patterns
-	}
+	list := func(r right, names *nameSet) []string { return c.newList(h, r, names).patterns }
 	return control.ClientSpec{
 		Publish: list(toQueues, &h.queues), Consume: list(consume, &h.queues), Admin: list(admin, &h.queues),
 		Exchanges: control.ExchangePermissions{
@@ -65,7 +57,7 @@ var wordsAtStart = regexp.MustCompile(`^[(]*[\w^][^|$]*(\|[(]*[\w^][^|$]*)*$`)
 // they are meant, which grants less: a single dot is a dot, and log.* is a prefix.
 func (c *converter) exactRight(prefix, source string) (_ right, whyNot string) {
 	r := c.permitted(source)
-	if _, valid := compilePattern(source); !valid {
+	if _, valid := pattern.CompileRabbitMQ(source); !valid {
 		return r, "is not a regular expression that weida can evaluate"
 	}
 	if r.flaw != "" {

@@ -9,6 +9,7 @@ import (
 	"weida/broker/control"
 	"weida/internal/protocol/routing"
 	"weida/internal/rabbitspec"
+	"weida/internal/text/pattern"
 )
 
 // clientBuilder makes the spec of one client. It grants nothing that the user may not do in RabbitMQ.
@@ -16,7 +17,9 @@ type clientBuilder struct {
 	*converter
 	subject string
 	spec    control.ClientSpec
-	cut     int // the permissions beyond the limits of a client
+	// bindsByWrite says that the user may bind something on which the client gets no admin.
+	bindsByWrite bool
+	cut          int // the permissions beyond the limits of a client
 }
 
 // right is the names in a virtual host for which a user may do something.
@@ -34,8 +37,8 @@ func (c *converter) permitted(source string) right {
 	if known {
 		return r
 	}
-	p, ok := compilePattern(cmp.Or(source, "^$")) // RabbitMQ reads the empty expression in this way
-	r, complete := p.right(strconv.Quote(source))
+	p, ok := pattern.CompileRabbitMQ(cmp.Or(source, "^$")) // RabbitMQ reads the empty expression in this way
+	r, complete := rightOfPattern(p, strconv.Quote(source))
 	if !ok {
 		r.flaw = "cannot be evaluated, and grants nothing"
 	} else if !complete {
@@ -55,9 +58,9 @@ func (b *clientBuilder) grant(h *host, p permission, topics []topicPermission) {
 		!admin.includes(configure, &h.queues) || !admin.includes(configure, &h.exchanges) {
 		b.noteIn(h, "it gets admin only where it has both configure and write, because admin also allows binding")
 	}
-	if !admin.includes(read, &h.queues) {
-		b.noteIn(h, "it cannot purge the queues that it may only read, because a purge needs admin")
-	}
+	lacksAdmin := slices.ContainsFunc(write.entries, func(e entry) bool { return !admin.has(e) }) ||
+		!admin.includes(write, &h.exchanges)
+	b.bindsByWrite = b.bindsByWrite || (lacksAdmin && len(read.parts) > 0)
 	s, x := &b.spec, &b.spec.Exchanges
 	if write.matches(control.DefaultExchange) { // that exchange reaches every queue
 		s.Publish = append(s.Publish, b.list(h, b.permitted(".*"), &h.queues)...)
@@ -158,20 +161,20 @@ func (b *clientBuilder) list(h *host, r right, names *nameSet) []string {
 // newList lets the names stand in for what no entry expresses.
 func (c *converter) newList(h *host, r right, names *nameSet) (l permissionList) {
 	var prefixes []entry
-	defaultHost := h.prefix == "" && !c.o.SoleHost // its pattern for all names leaves out those with a slash
+	defaultHost := h.prefix == "" && !c.o.SoleHost // its prefixes leave out the names with a slash
 	add := func(e entry) {
 		hasSlash := defaultHost && strings.Contains(e.text, "/")
-		covers := func(p entry) bool { return p.covers(e) && (p.text != "" || !hasSlash) }
+		covers := func(p entry) bool { return p.covers(e) && !hasSlash }
 		if e == (entry{text: control.DefaultExchange}) || // the permissions on queues stand for it
 			slices.ContainsFunc(prefixes, covers) {
 			return
 		}
-		granted, note := c.review(h, e)
+		granted, note := c.review(h, e, names)
 		if note != "" {
 			l.notes = append(l.notes, note)
 		}
-		if granted && defaultHost && e.text == "" {
-			l.patterns, prefixes = append(l.patterns, routing.DefaultHostPattern), append(prefixes, e)
+		if granted && defaultHost && e.prefix {
+			l.patterns, prefixes = append(l.patterns, e.text+routing.DefaultHostPattern), append(prefixes, e)
 		} else if granted && e.prefix {
 			l.patterns, prefixes = append(l.patterns, h.prefix+e.text+"*"), append(prefixes, e)
 		} else if granted {
@@ -214,13 +217,16 @@ func widestFirst(a, b entry) int {
 }
 
 // review grants an entry if its permission covers only that entry, and only in its virtual host.
-func (c *converter) review(h *host, e entry) (granted bool, note string) {
+func (c *converter) review(h *host, e entry, names *nameSet) (granted bool, note string) {
 	const onlyNames = "it gets only the names in the file, because "
+	defaultHost := h.prefix == "" && !c.o.SoleHost
 	switch full := h.prefix + e.text; {
 	case full == "" && (c.o.SoleHost || c.hosts.hasPrefixes()):
 	case full == "":
 		return true, "it can create no name that has a slash" + c.flagHint("--sole-vhost allows that, and grants *")
-	case e.prefix && !c.hosts.ownsAll(h, e.text):
+	case defaultHost && strings.Contains(full, "/") && (e.prefix || !names.has(full)):
+		return false, onlyNames + shown(full) + " has a slash, and would belong to a virtual host that is added later"
+	case e.prefix && !defaultHost && !c.hosts.ownsAll(h, e.text):
 		return false, onlyNames + shown(full+"*") + " would cover another virtual host"
 	case !c.hosts.owns(h, e.text):
 		return false, "it gets no permission on " + shown(full) + ", which belongs to another virtual host"

@@ -82,8 +82,8 @@ func TestPrefixesStayInTheirVirtualHost(t *testing.T) {
 		{"/", ".*", "/", false, "*@/"},
 		{"/", ".*", "eu", false, "*@/"},
 		{"/", ".*", "/", true, "*"},
-		{"/", "^shop", "eu", false, "shop*"},
-		{"/", "^shop", "shop-eu", false, "shop1"},
+		{"/", "^shop", "eu", false, "shop*@/"},
+		{"/", "^shop", "shop-eu", false, "shop*@/"},
 		{"/", "^eu/", "eu", false, ""},
 		{"/", "^eu/jobs$", "eu", false, ""},
 		{"a", ".*", "a/b", false, "a/shop1"},
@@ -124,13 +124,12 @@ func TestLongListsAreCut(t *testing.T) {
 	wantNotes(t, r, "9 of its 265 permissions are left out") // with the five standard exchanges
 }
 
-// A subscriber cannot create a standard exchange with its first binding, and cannot purge.
+// A subscriber cannot create a standard exchange with its first binding.
 func TestUserWhoOnlyReads(t *testing.T) {
 	_, r := clientOf(t, permission{host: "v", read: `^(jobs|amq\.topic)$`}, queuesIn("v", "jobs"), Options{})
 	if len(r.Exchanges) != 1 || r.Exchanges[0].Name != "v/amq.topic" {
 		t.Errorf("the exchanges are %+v", r.Exchanges)
 	}
-	wantNotes(t, r, "cannot purge")
 }
 
 func TestDefaultHostKeepsItsNamesWithASlash(t *testing.T) {
@@ -143,7 +142,8 @@ func TestDefaultHostKeepsItsNamesWithASlash(t *testing.T) {
 
 func TestServerNamesLeaveOutTheReplyQueues(t *testing.T) {
 	for expression, want := range map[string]string{
-		`^amq\.`: "amq.gen-*", `^amq`: "amq.gen-*", `^amq\.gen.*`: "amq.gen*", `^amq\.re`: "", `^amq\.replies-A`: "",
+		`^amq\.`: "amq.gen-*@/", `^amq`: "amq.gen-*@/", `^amq\.gen.*`: "amq.gen*@/",
+		`^amq\.re`: "", `^amq\.replies-A`: "",
 	} {
 		p := permission{host: "/", configure: expression, write: expression, read: expression}
 		spec, _ := clientOf(t, p, queuesIn("/", "jobs"), Options{})

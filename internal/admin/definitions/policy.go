@@ -2,184 +2,164 @@ package definitions
 
 import (
 	"cmp"
-	"errors"
-	"fmt"
-	"math"
+	"encoding/json"
 	"slices"
-	"strings"
+	"strconv"
 
 	"weida/broker/control"
-	"weida/internal/rabbitspec"
-	"weida/internal/text/input/document"
+	"weida/internal/admin/specset"
+	"weida/internal/admin/wording"
+	"weida/internal/text/pattern"
 )
 
-// Policy is a valid policy or operator policy of RabbitMQ's management API. It is never changed, so it can be shared.
+// Policy is a valid policy or operator policy as somebody writes it.
 type Policy struct {
 	Name     string
 	Operator bool
-	Value    PolicyValue
-
-	compiled compiledPolicy
-	deleted  bool
-}
-
-// PolicyValue is a policy as it is stored and read back.
-type PolicyValue struct {
-	Pattern    string `json:"pattern"`
-	ApplyTo    string `json:"apply-to"`
-	Definition Table  `json:"definition"`
-	Priority   int64  `json:"priority"`
-}
-
-// String returns the JSON of the value.
-func (v PolicyValue) String() string { return textOf(v) }
-
-// PolicyType returns the control.DefinitionSpec.Type of a policy or an operator policy.
-func PolicyType(operator bool) string {
-	if operator {
-		return "operator-policy"
-	}
-	return "policy"
+	Value    control.PolicyValue
 }
 
 // Spec returns the policy as a virtual host stores it.
 func (p *Policy) Spec(host string) control.DefinitionSpec {
-	return control.DefinitionSpec{Type: PolicyType(p.Operator), VirtualHost: host, Name: p.Name, Value: p.Value.String()}
-}
-
-// RecordName returns the name for a new Definition.
-func RecordName(spec control.DefinitionSpec) string {
-	host := strings.NewReplacer("%", "%25", ":", "%3A").Replace(spec.VirtualHost)
-	if spec.Name == "" {
-		return spec.Type + ":" + host
+	return control.DefinitionSpec{
+		Type: control.PolicyType(p.Operator), VirtualHost: host, Name: p.Name, Value: p.Value.String(),
 	}
-	return spec.Type + ":" + host + ":" + spec.Name
-}
-
-// keysWithoutEffect say how RabbitMQ stores, places or mirrors a queue. weida decides that itself.
-var keysWithoutEffect = []string{
-	"ha-mode", "ha-params", "ha-sync-mode", "ha-sync-batch-size", "ha-promote-on-shutdown", "ha-promote-on-failure",
-	"queue-mode", "queue-version", "queue-leader-locator", "queue-master-locator", "max-in-memory-length",
-	"max-in-memory-bytes", "initial-cluster-size", "target-group-size", "stream-max-segment-size-bytes",
-	"stream-filter-size-bytes",
-}
-
-var retryKeys = []string{keyRetryType, keyRetryMin, keyRetryMax}
-
-func newPolicy(p policy) (*Policy, error) {
-	compiled, ok := compilePattern(p.pattern)
-	switch {
-	case !ok:
-		return nil, fmt.Errorf("the pattern %s is no regular expression in the syntax of RE2, or one with a negative "+
-			"lookahead at its start", shown(p.pattern))
-	case p.priority != math.Trunc(p.priority) || math.Abs(p.priority) > 1<<53:
-		return nil, errors.New("the priority must be a whole number")
-	case len(p.definition.Keys()) == 0:
-		return nil, errors.New("the definition is empty")
-	}
-	if err := cmp.Or(p.checkKeys(), p.checkValues()); err != nil {
-		return nil, err
-	}
-	value := PolicyValue{p.pattern, p.applyTo, tableOf(p.definition), int64(p.priority)}
-	return &Policy{p.name, p.operator, value, compiledPolicy{policy: p, compiled: compiled}, false}, nil
-}
-
-func (p *policy) checkKeys() error {
-	for _, key := range p.definition.Keys() {
-		v := p.definition.Field(key)
-		switch {
-		case slices.Contains(keysWithoutEffect, key):
-		case !slices.Contains(carriedKeys, key):
-			return fmt.Errorf("the key %s is not supported; these are: %s", shown(key), strings.Join(carriedKeys, ", "))
-		case p.operator && key != keyOverflow && !slices.Contains(limitKeys, key) && !slices.Contains(retryKeys, key):
-			return fmt.Errorf("an operator policy cannot have the key %s", key)
-		case v.IsNull():
-			return fmt.Errorf("the key %s has no value", key)
-		case key == keyAlternate && v.Kind() != document.String:
-			return v.Expected("a string")
-		}
-	}
-	return nil
-}
-
-// checkValues refuses a value that a queue or a stream would not get as it is.
-func (p *policy) checkValues() error {
-	first, _ := limitOf(keyRetryMin, p.definition.Field(keyRetryMin)) // the builder reports the errors
-	longest, _ := limitOf(keyRetryMax, p.definition.Field(keyRetryMax))
-	if first == 0 || longest == 0 || (first != unlimited && longest < first) {
-		return fmt.Errorf("%s must be a number from 1 to %s", keyRetryMin, keyRetryMax)
-	}
-	typ := p.definition.Field(keyRetryType)
-	if !typ.IsNull() && typ.Text() != rabbitspec.RetryDisabled && first == unlimited {
-		return fmt.Errorf("%s needs %s", keyRetryType, keyRetryMin)
-	}
-	for _, kind := range []string{quorum, stream} {
-		if kind == stream && p.applyTo != "streams" && p.definition.Field(keyMaxAge).IsNull() {
-			break
-		}
-		own := Table{}
-		if kind != stream && p.definition.Field(keyDeadLetterExchange).IsNull() {
-			own = own.with(rabbitspec.DeadLetterExchange, "any") // a routing key needs one
-		}
-		b, err := declareUnder(kind, "", Options{}, own, tableOf(p.definition), nil)
-		if err != nil {
-			return err
-		}
-		if len(b.Notes) > 0 {
-			return errors.New("no queue would get the definition as it is" + b.Notes[0])
-		}
-	}
-	return nil
-}
-
-// declareUnder returns a builder whose declare has the arguments of a queue under the definitions of its policies.
-func declareUnder(kind, prefix string, o Options, arguments, policy, operator Table) (*queueBuilder, error) {
-	b := &queueBuilder{
-		converter: &converter{o: o, noted: make(map[string]bool)}, in: &host{prefix: prefix},
-		queue: queue{queueType: kind, arguments: arguments.document()}, policy: policy.document(),
-		operator: operator.document(),
-	}
-	b.declare = rabbitspec.Queue{Durable: true, Arguments: argumentsOf(b.arguments)}
-	b.state("queue-type", rabbitspec.String, kind)
-	statePolicies := b.stateDelivery
-	if kind == stream {
-		statePolicies = b.stateRetention
-	}
-	return b, cmp.Or(statePolicies(), b.translate())
 }
 
 // Targets returns the names of the exchanges and the queue to which the policy sends messages.
 func (p *Policy) Targets() []string {
 	d := p.Value.Definition
-	return []string{d.text(keyAlternate), cmp.Or(d.text(keyDeadLetterExchange), d.text(keyDeadLetterKey))}
+	return []string{d.Text(keyAlternate), cmp.Or(d.Text(keyDeadLetterExchange), d.Text(keyDeadLetterKey))}
 }
 
-// Policies are those of one virtual host.
-type Policies []*Policy
-
-// Deleted returns a policy that matches nothing. In a list, it ends the values that resources have recorded under its
-// name.
-func Deleted(name string, operator bool) *Policy {
-	return &Policy{Name: name, Operator: operator, deleted: true}
+func (p *policy) subject() string {
+	if p.operator {
+		return inHost("operator policy", p.name, p.host)
+	}
+	return inHost("policy", p.name, p.host)
 }
 
-// Without returns a copy that lacks a policy or an operator policy.
-func (list Policies) Without(name string, operator bool) Policies {
-	return slices.DeleteFunc(slices.Clone(list), func(p *Policy) bool { return p.Name == name && p.Operator == operator })
+func (p *policy) unchecked() *Policy {
+	return &Policy{p.name, p.operator, control.PolicyValue{
+		Pattern: p.pattern, ApplyTo: p.applyTo, Definition: control.PolicyKeys(tableOf(p.definition)),
+		Priority: int64(p.priority),
+	}}
 }
 
-// winner returns the policy, or operator policy, that a resource has. Of several with the highest priority, the first
-// name wins. If none matches, the result has no name.
-func (list Policies) winner(kind, name string, operator bool) *Policy {
-	best := new(Policy)
-	for _, p := range list {
-		order := cmp.Or(cmp.Compare(best.Value.Priority, p.Value.Priority), cmp.Compare(p.Name, best.Name))
-		if p.Operator != operator || (best.Name != "" && order > 0) {
+func (p *Policy) check() error {
+	_, err := control.ParsePolicy(new(p.Spec("/")))
+	return err
+}
+
+// checked returns the policy if the management API takes it.
+func (p *policy) checked() (*Policy, error) {
+	if len(p.definition.Keys()) == 0 {
+		return nil, p.definition.Errorf("the definition is empty")
+	}
+	written := p.unchecked()
+	return written, written.check()
+}
+
+// inWritingOrder returns policies so that no queue gets one for a moment that a later one then replaces.
+func inWritingOrder(list []policy) []policy {
+	return slices.SortedStableFunc(slices.Values(list), func(a, b policy) int {
+		return cmp.Or(cmp.Compare(b.priority, a.priority), cmp.Compare(a.name, b.name))
+	})
+}
+
+// importedPolicy is a policy that is carried over.
+type importedPolicy struct {
+	*Policy
+	host    *host
+	pattern pattern.RabbitMQ
+}
+
+// convertPolicies adds a Definition for each policy. It leaves out the keys that weida does not have.
+func (c *converter) convertPolicies() error {
+	for _, p := range inWritingOrder(c.file.policies) {
+		h := c.hosts.byName[p.host]
+		compiled, valid := pattern.CompileRabbitMQ(p.pattern)
+		if h == nil {
 			continue
 		}
-		if p.compiled.fits(kind) && p.compiled.compiled.matches(name) {
-			best = p
+		if !valid {
+			c.note(p.subject(), "left out, because its pattern %s cannot be evaluated; a policy of lower priority may "+
+				"take its place", shown(p.pattern))
+			continue
+		}
+		written := p.unchecked()
+		written.Value.Imported = true
+		if err := c.fitKeys(&p, h, written.Value.Definition); err != nil {
+			return err
+		}
+		if err := written.check(); err != nil {
+			return p.definition.Errorf("%s: %v", p.subject(), err)
+		}
+		if c.addDefinition(p.subject(), written.Spec(h.name)) {
+			c.policies = append(c.policies, importedPolicy{written, h, compiled})
 		}
 	}
-	return best
+	return nil
+}
+
+// fitKeys removes the keys of a policy that cannot be carried over, and names those without effect.
+func (c *converter) fitKeys(p *policy, h *host, keys control.PolicyKeys) error {
+	var lost []string
+	for _, key := range p.definition.Keys() {
+		v, err := p.definition.Field(key), keys.CheckKey(key, p.operator)
+		_, notWhole := strconv.ParseUint(string(keys[key]), 10, 64)
+		isTarget := key == keyAlternate || key == keyDeadLetterExchange ||
+			(key == keyDeadLetterKey && keys.Text(keyDeadLetterExchange) == "")
+		switch {
+		case !slices.Contains(control.EffectiveKeys, key) || v.IsNull():
+			lost = append(lost, shown(key))
+		case err != nil && notWhole == nil:
+			c.note(p.subject(), "a key is left out, because %v", err)
+		case err != nil:
+			return v.Errorf("%v", err)
+		case isTarget && !c.hosts.owns(h, v.Text()):
+			c.note(p.subject(), "%s is left out, because the name %s belongs to another virtual host", key, shown(v.Text()))
+			delete(keys, key)
+		}
+		if err != nil {
+			delete(keys, key)
+		}
+	}
+	if len(lost) > 0 {
+		c.note(p.subject(), "left out of it: %s%s", wording.Join(lost, "and"), c.replicasHint(lost))
+	}
+	return nil
+}
+
+func (c *converter) replicasHint(keys []string) string {
+	if slices.Contains(keys, "ha-mode") || slices.Contains(keys, "target-group-size") ||
+		slices.Contains(keys, "initial-cluster-size") {
+		return c.flagHint("--replicas sets the replicas")
+	}
+	return ""
+}
+
+// addDefinition reports whether the registry can hold a definition.
+func (c *converter) addDefinition(subject string, spec control.DefinitionSpec) bool {
+	name := spec.RecordName()
+	m := control.Mutation{Verb: control.Apply, Kind: control.KindDefinition, Name: name, Definition: &spec, At: 1}
+	list := c.Others[control.KindDefinition]
+	if invalid := m.Validate(); invalid != nil {
+		c.note(subject, "left out, because %s", invalid.Message)
+		return false
+	}
+	if slices.ContainsFunc(list, func(r specset.Resource[json.RawMessage]) bool { return r.Name == name }) {
+		c.note(subject, "the file defines it again; the first definition counts")
+		return false
+	}
+	list = append(list, specset.Resource[json.RawMessage]{Name: name, Spec: json.RawMessage(textOf(spec))})
+	c.Others = map[control.Kind][]specset.Resource[json.RawMessage]{control.KindDefinition: list}
+	return true
+}
+
+// policyWith reports whether a policy that has a key may apply to a name.
+func (c *converter) policyWith(key string, h *host, name string) bool {
+	return slices.ContainsFunc(c.policies, func(p importedPolicy) bool {
+		return p.host == h && (key == "" || p.Value.Definition[key] != nil) && p.pattern.Matches(name)
+	})
 }

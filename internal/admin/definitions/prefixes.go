@@ -4,6 +4,8 @@ import (
 	"regexp/syntax"
 	"slices"
 	"strings"
+
+	"weida/internal/text/pattern"
 )
 
 // This file finds the names and prefixes that a regular expression stands for.
@@ -31,20 +33,21 @@ const (
 	classMax  = 16 // characters of a class that is spelled out
 )
 
-// right returns the names that the pattern matches. complete says that it matches nothing but the entries.
-func (p pattern) right(key string) (r right, complete bool) {
-	r = right{key: key, matches: p.matches}
-	if p.re == nil {
+// rightOfPattern returns the names that a pattern matches. complete says that it matches nothing but the entries.
+func rightOfPattern(p pattern.RabbitMQ, key string) (r right, complete bool) {
+	r = right{key: key, matches: p.Matches}
+	re, excludes := p.Parts()
+	if re == nil {
 		return r, true
 	}
 	shapes := []string{opaque}
-	if tree, err := syntax.Parse(p.re.String(), syntax.Perl); err == nil {
+	if tree, err := syntax.Parse(re.String(), syntax.Perl); err == nil {
 		shapes = shapesOf(tree)
 	}
 	complete = true
 	for _, shape := range shapes {
 		switch e, ok := entryOf(shape); {
-		case !ok || len(p.excluded) > 0:
+		case !ok || excludes:
 			complete = false
 		case e == entry{}: // no name is empty
 			continue

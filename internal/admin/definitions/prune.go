@@ -21,7 +21,7 @@ func (c *converter) pruneClients() error {
 		c.note("users", "one that RabbitMQ has deleted since an earlier import keeps its access; --prune ends that")
 	case c.o.Prune:
 		c.note("--prune", "it is only for users; a binding that the file lacks goes on routing until `weida unbind`, and "+
-			"queues, exchanges and defaults stay until `weida delete`")
+			"queues, exchanges and policies stay until `weida delete`")
 	}
 	inFile := make(map[string]bool)
 	for _, client := range c.Clients {

@@ -11,35 +11,33 @@ import (
 	"weida/internal/admin/specset"
 	"weida/internal/admin/wording"
 	"weida/internal/rabbitspec"
+	"weida/internal/text/input"
 	"weida/internal/text/input/document"
 )
 
-// The keys of policies. With "x-" before them, all but the last are arguments of a queue.
+// The types of queues.
 const (
-	keyTTL                = "message-ttl"
-	keyConsumerTimeout    = "consumer-timeout"
-	keyExpires            = "expires"
-	keyMaxLength          = "max-length"
-	keyMaxLengthBytes     = "max-length-bytes"
-	keyMaxAge             = "max-age"
+	classic = "classic"
+	quorum  = "quorum"
+	stream  = rabbitspec.Stream
+)
+
+// Some keys of policies. With "x-" before them, all but the last are arguments of a queue.
+const (
 	keyDeliveryLimit      = "delivery-limit"
-	keyOverflow           = "overflow"
 	keyDeadLetterExchange = "dead-letter-exchange"
 	keyDeadLetterKey      = "dead-letter-routing-key"
-	keyDeadLetterStrategy = "dead-letter-strategy"
 	keyAlternate          = rabbitspec.AlternateExchange
 )
 
-// queueBuilder makes the spec of one queue. It writes the policies into the arguments, and translates that declare.
+// queueBuilder makes the spec of one queue.
 type queueBuilder struct {
 	*converter
 	queue
-	in               *host
-	subject          string         // of its notes
-	policy, operator document.Value // their definitions
-	declare          rabbitspec.Queue
-	accepted         rabbitspec.Arguments // what the application states, where a policy has another value
-	spec             control.QueueSpec
+	in      *host
+	subject string // of its notes
+	declare rabbitspec.Queue
+	spec    control.QueueSpec
 }
 
 func (c *converter) convertQueues() error {
@@ -53,8 +51,6 @@ func (c *converter) convertQueues() error {
 		if !b.isSupported() {
 			continue
 		}
-		b.policy = c.policyFor(h, b.queueType, q.name, false).definition
-		b.operator = c.policyFor(h, b.queueType, q.name, true).definition
 		if err := b.build(); err != nil {
 			return err
 		}
@@ -64,8 +60,8 @@ func (c *converter) convertQueues() error {
 			b.remark("left out, because %s", invalid.Message)
 			continue
 		}
-		c.builders = append(c.builders, b)
-		if b.queueType == quorum && b.setting(keyDeliveryLimit).IsNull() {
+		b.addRecords()
+		if b.queueType == quorum && b.argument(keyDeliveryLimit).IsNull() && !c.policyWith(keyDeliveryLimit, h, q.name) {
 			unlimited++
 		}
 		h.queues.sorted = append(h.queues.sorted, q.name)
@@ -119,17 +115,12 @@ func (b *queueBuilder) isSupported() bool {
 
 func (b *queueBuilder) argument(key string) document.Value { return b.arguments.Field("x-" + key) }
 
-// setting returns the value of a key for which the argument wins over the policies.
-func (b *queueBuilder) setting(key string) document.Value {
-	return firstSet(b.argument(key), b.operator.Field(key), b.policy.Field(key))
-}
-
 func (b *queueBuilder) build() error {
 	b.declare = rabbitspec.Queue{Durable: b.durable, AutoDelete: b.autoDelete, Arguments: argumentsOf(b.arguments)}
 	b.state("queue-type", rabbitspec.String, b.queueType)
-	sizeKey, statePolicies := "quorum-initial-group-size", b.stateDelivery
+	sizeKey := "quorum-initial-group-size"
 	if b.queueType == stream {
-		sizeKey, statePolicies = "initial-cluster-size", b.stateRetention
+		sizeKey = "initial-cluster-size"
 		b.note("streams", "they begin empty, at offset 0; their messages and their consumers' offsets stay behind")
 	}
 	if size := b.argument(sizeKey); !size.IsNull() && size.Text() != strconv.Itoa(b.o.Replicas) {
@@ -137,7 +128,7 @@ func (b *queueBuilder) build() error {
 			b.flagHint("--replicas sets the replicas"))
 	}
 	b.omit(sizeKey)
-	if err := statePolicies(); err != nil {
+	if err := cmp.Or(b.fitLimits(), b.fitOthers(), b.fitDeadLetters()); err != nil {
 		return err
 	}
 	if err := b.translate(); err != nil {
@@ -147,21 +138,75 @@ func (b *queueBuilder) build() error {
 	if b.spec.IgnoredArguments != "" {
 		b.remark("these arguments have no effect: %s", shorten(b.spec.IgnoredArguments))
 	}
-	b.acceptStated()
+	if b.queueType == stream && typeNamed(b.in.defaultQueueType) == stream {
+		rabbitspec.Accept(&b.spec, rabbitspec.NoQueueType)
+	}
 	return nil
 }
 
-// stateDelivery applies the policies to a queue that is no stream.
-func (b *queueBuilder) stateDelivery() error {
-	if single := b.argument("single-active-consumer"); single.IsNull() {
-		b.omit("single-active-consumer")
-	} else if single.Kind() != document.Boolean {
+// addRecords adds to the spec what its values do not show of the declare.
+func (b *queueBuilder) addRecords() {
+	if b.o.Declared {
+		b.spec.DeclaredArguments = b.record(b.subject, b.declared())
+	}
+	if !b.policyWith("", b.in, b.name) {
+		return
+	}
+	if b.spec.DeclaredArguments == "" {
+		RecordUnseen(&b.spec, argumentsOf(b.arguments), b.in.prefix)
+	}
+	b.spec.Policies = control.PolicyRecord{KeepArguments: b.o.KeepArguments}.String()
+}
+
+// fitLimits brings the times, the lengths and the delivery limit into the ranges of a declare.
+func (b *queueBuilder) fitLimits() error {
+	for _, key := range []string{
+		"message-ttl", "consumer-timeout", "expires", "max-length", "max-length-bytes", keyDeliveryLimit,
+	} {
+		v := b.argument(key)
+		n, err := input.ParseUint(v.Text())
+		switch least, most := b.declare.Range("x-" + key); {
+		case v.IsNull():
+			b.omit(key)
+		case most == 0: // a stream does not have it
+		case key == keyDeliveryLimit && v.Kind() == document.Number && v.Text()[0] == '-':
+			b.state(key, rabbitspec.Integer, "-1")
+		case err != nil || v.Kind() != document.Number:
+			return v.Expected("a whole number of 0 or more, without quotes")
+		case n > uint64(most):
+			b.remark("%s is left out, because it is above %d", key, most)
+			b.omit(key)
+			if key == keyDeliveryLimit { // the queue still counts deliveries
+				b.state(key, rabbitspec.Integer, "-1")
+			}
+		case int64(n) < least:
+			b.remark("%s is raised from %d to %d, and a declare with the former is refused", key, n, least)
+			b.state(key, rabbitspec.Integer, strconv.FormatInt(least, 10))
+		}
+	}
+	return nil
+}
+
+// fitOthers refuses the values without which the queue would drop or keep other messages than it was meant to.
+func (b *queueBuilder) fitOthers() error {
+	single, overflow, age := b.argument("single-active-consumer"), b.argument("overflow"), b.argument("max-age")
+	_, isAge := control.ParseAge(age.Text())
+	overflows := []string{"drop-head", rabbitspec.RejectPublish, rabbitspec.RejectPublishDLX}
+	switch {
+	case !single.IsNull() && single.Kind() != document.Boolean:
 		return single.Expected("true or false")
+	case !overflow.IsNull() && !slices.Contains(overflows, overflow.Text()):
+		return overflow.Expected("drop-head, reject-publish or reject-publish-dlx")
+	case !age.IsNull() && !isAge && b.queueType == stream:
+		return age.Expected(control.AgeForm)
+	case single.IsNull():
+		b.omit("single-active-consumer")
 	}
-	if strategy := b.setting(keyDeadLetterStrategy); !strategy.IsNull() {
-		b.state(keyDeadLetterStrategy, rabbitspec.String, strategy.Text())
+	if _, groups := b.declare.Arguments.Get(rabbitspec.GroupConcurrency); groups && overflow.Text() == overflows[2] {
+		b.remark("a message that it refuses is no dead letter, because it has message groups")
+		b.state("overflow", rabbitspec.String, rabbitspec.RejectPublish)
 	}
-	return cmp.Or(b.stateOverflow(), b.stateLimits(), b.stateDeadLetters(), b.stateRetries())
+	return nil
 }
 
 // fitGroups keeps a queue whose message groups do not go with its other settings, which RabbitMQ does not check.
@@ -205,15 +250,15 @@ func (b *queueBuilder) translate() (err error) {
 	}
 }
 
-func (b *queueBuilder) stateDeadLetters() error {
-	exchange := b.setting(keyDeadLetterExchange)
-	target := cmp.Or(exchange.Text(), b.setting(keyDeadLetterKey).Text())
+func (b *queueBuilder) fitDeadLetters() error {
+	exchange := b.argument(keyDeadLetterExchange)
+	target := cmp.Or(exchange.Text(), b.argument(keyDeadLetterKey).Text())
 	foreign := !exchange.IsNull() && !b.hosts.owns(b.in, target)
 	if foreign {
 		b.remark("its dead letters are dropped, because the name %s belongs to another virtual host", shown(target))
 	}
 	for _, key := range []string{keyDeadLetterExchange, keyDeadLetterKey} {
-		switch v := b.setting(key); {
+		switch v := b.argument(key); {
 		case !v.IsNull() && v.Kind() != document.String:
 			return v.Expected("a string")
 		case !v.IsNull() && exchange.IsNull():
@@ -221,8 +266,6 @@ func (b *queueBuilder) stateDeadLetters() error {
 			b.omit(key)
 		case v.IsNull() || foreign:
 			b.omit(key)
-		default:
-			b.state(key, rabbitspec.String, v.Text())
 		}
 	}
 	return nil

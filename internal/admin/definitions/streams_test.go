@@ -24,10 +24,10 @@ func TestPolicyOfAStreamWinsOverItsArguments(t *testing.T) {
 	} {
 		r := convert(t, streamFile, Options{KeepArguments: keep})
 		have := &r.Queues[0].Spec
-		if text := yamlOf(t, r); have.History != want || !strings.Contains(text, "stream: true") {
+		if text := yamlOf(t, r); applied(t, r)[0].History != want || !strings.Contains(text, "stream: true") {
 			t.Errorf("with keep %t:\n%s", keep, text)
 		}
-		wantNotes(t, r, "x-max-age", "x-initial-cluster-size is 5", "they begin empty")
+		wantNotes(t, r, "x-initial-cluster-size is 5", "they begin empty")
 		declare := rabbitspec.Queue{Durable: true, Arguments: rabbitspec.Arguments{
 			{Name: "x-max-age", Kind: rabbitspec.String, Text: "1h"},
 			{Name: "x-max-length-bytes", Kind: rabbitspec.Integer, Text: "1000"},
@@ -44,7 +44,7 @@ func TestPolicyOfAStreamWinsOverItsArguments(t *testing.T) {
 
 func TestInvalidAgeIsAnError(t *testing.T) {
 	_, err := Convert([]byte(strings.Replace(streamFile, "2h", "2 days", 1)), Options{Replicas: 1})
-	if err == nil || !strings.Contains(err.Error(), rabbitspec.AgeForm) {
+	if err == nil || !strings.Contains(err.Error(), control.AgeForm) {
 		t.Errorf("got %v", err)
 	}
 }

@@ -56,7 +56,7 @@ type Topology struct {
 	Queues    []Queue
 	Exchanges []Exchange
 	Bindings  []Binding
-	Policies  Policies
+	Policies  []*Policy // in the order in which to write them
 }
 
 // ReadTopology returns the entries of a definitions file by virtual host. Unless host is "", all are for that one.
@@ -109,8 +109,8 @@ func ReadTopology(text []byte, host string) (map[string]*Topology, error) {
 			t.Bindings = append(t.Bindings, Binding{b.source, b.destination, b.key, b.toExchange, arguments})
 		}
 	}
-	for _, p := range r.policies {
-		compiled, err := newPolicy(p)
+	for _, p := range inWritingOrder(r.policies) {
+		compiled, err := p.checked()
 		if err != nil {
 			r.fail(fmt.Errorf("%s: %w", p.subject(), err))
 		}
@@ -176,5 +176,5 @@ func ReadPolicy(name string, operator bool, body []byte) (*Policy, error) {
 	if r.err != nil {
 		return nil, r.err
 	}
-	return newPolicy(p)
+	return p.checked()
 }

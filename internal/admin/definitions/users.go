@@ -62,6 +62,16 @@ func (c *converter) convertUser(u user, permissions []permission, topics []topic
 	c.Clients = append(c.Clients, specset.Resource[control.ClientSpec]{Name: u.name, Spec: b.spec})
 }
 
+// Policymaker is the tag that lets a user change the policies of the virtual hosts in which it has a permission.
+const Policymaker = "policymaker"
+
+// userRecord is the Definition of a client whose user has rights that no permission stands for.
+type userRecord struct {
+	Origin
+
+	Tags []string `json:"tags"`
+}
+
 func (c *converter) takesRoles() bool { return c.o.TagsAndLimits || c.o.Development }
 
 // grantAll gives the client its user's permissions. Only a client without any can be a viewer.
@@ -75,6 +85,14 @@ func (b *clientBuilder) grantAll(u user, permissions []permission, topics []topi
 	if entries == 0 && b.takesRoles() && slices.Contains(u.tags, "monitoring") {
 		b.spec.Role = control.ViewerRole
 		return
+	}
+	record := userRecord{Origin{Imported: true}, []string{"management"}}
+	if b.takesRoles() && slices.Contains(u.tags, Policymaker) {
+		record.Tags = []string{Policymaker}
+		u.tags = slices.DeleteFunc(slices.Clone(u.tags), func(tag string) bool { return tag == Policymaker })
+	}
+	if entries > 0 && (b.bindsByWrite || record.Tags[0] == Policymaker) {
+		b.spec.Definition = textOf(record)
 	}
 	if len(u.tags) > 0 {
 		hint := "; only the roles viewer and admin see the whole cluster, and a viewer has no permissions"

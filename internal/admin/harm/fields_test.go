@@ -33,6 +33,7 @@ var (
 	later     = cannot("it changes only when a message is delivered")
 	waits     = cannot("dead letters wait until their new route takes them")
 	named     = cannot("a connector must state it, so it changes only by name")
+	byEffect  = cannot("what it does to each queue and exchange is judged in their fields")
 	endsLogin = cannot("it can end logins, and brings back none that was revoked")
 )
 
@@ -163,7 +164,9 @@ var effects = map[control.Kind]map[string]effect{
 		"queue.":  cannot("an existing queue takes them only by a change of its spec, which is judged"),
 		"stream.": cannot("an existing stream takes them only by a change of its spec, which is judged"),
 	},
-	control.KindDefinition: {"type": record, "virtualHost": record, "name": record, "value": record},
+	control.KindDefinition: {
+		"type": byEffect, "virtualHost": byEffect, "name": byEffect, "value": byEffect,
+	},
 	control.KindNode: {
 		"fingerprint": cannot("only node replace changes it, which refuses to give up a replica that is needed"),
 		"address":     cannot("it moves no data"), "admin": cannot("it moves no data"),

@@ -1,6 +1,7 @@
 package harm
 
 import (
+	"strconv"
 	"strings"
 	"testing"
 
@@ -64,6 +65,22 @@ func TestLimitsHarmOnlyTheMessagesThatTheyReach(t *testing.T) {
 			wantHarms(t, c.judge(c.mutation(control.KindQueue, "q", delivery(x.after))), x.want...)
 		})
 	}
+}
+
+func TestPolicyIsJudgedByItsEffects(t *testing.T) {
+	policy := func(definition string) string {
+		value := strconv.Quote(`{"pattern":"^q","definition":{` + definition + `}}`)
+		return `{"type":"policy","virtualHost":"/","name":"p","value":` + value + `}`
+	}
+	c := newTestCluster(t)
+	c.apply(control.KindQueue, "q", `{}`)
+	c.apply(control.KindQueue, "other", `{}`)
+	c.apply(control.KindExchange, "q", `{}`)
+	wantHarms(t, c.judge(c.mutation(control.KindDefinition, "p", policy(`"max-length":5`))), "queue/q: a maxLength of 5")
+	wantHarms(t, c.judge(c.mutation(control.KindDefinition, "p", policy(`"message-ttl":5`))))
+	c.apply(control.KindDefinition, "p", policy(`"dead-letter-exchange":"x","alternate-exchange":"x"`))
+	wantHarms(t, Judge(Change{Mutation: &control.Mutation{Verb: control.Delete, Kind: control.KindDefinition, Name: "p"}},
+		c.facts()), "queue/q: the end of its dead-letter route", "exchange/q: without alternateExchange")
 }
 
 func TestDeletionFollowsRoutes(t *testing.T) {

@@ -109,7 +109,7 @@ func (c queueChange) ttl() {
 	was, now := &c.before.Delivery, &c.after.Delivery
 	switch ttl := time.Duration(now.TTL); {
 	case bound(uint64(now.TTL), now.TTLZero) >= bound(uint64(was.TTL), was.TTLZero):
-	case !c.holds():
+	case !c.holds() || c.after.SparesPresentMessages():
 		if !now.KeepsDeadLetters() {
 			c.warn("a ttl of %v will delete each later message that waits so long"+noDeadLetters, ttl)
 		}
@@ -212,12 +212,4 @@ func dropsBeyond(p *control.DeliveryPolicy) (messages, bytes uint64) {
 		return math.MaxUint64, math.MaxUint64
 	}
 	return bound(p.MaxLength, p.MaxLengthZero), bound(p.MaxLengthBytes, p.MaxLengthBytesZero)
-}
-
-// DropsPresent reports whether a lower maximum length can delete or dead-letter messages that a queue has. Those that
-// are held or delayed count, because they can become ready.
-func DropsPresent(before, after control.DeliveryPolicy, live *status.Live) bool {
-	oldLength, oldBytes := dropsBeyond(&before)
-	length, bytes := dropsBeyond(&after)
-	return (length < oldLength && live.Present()-live.Dead > length) || (bytes < oldBytes && live.Bytes > bytes)
 }

@@ -23,7 +23,7 @@ const ReasonDeadLetters = "DeadLetters"
 // notice does not make the cluster unhealthy.
 const ReasonDataLoss = "DataLoss"
 
-// The reasons of the control leader's reports on policies.
+// The reasons of the reports on policies that a control leader of release 0.7.0 makes.
 const (
 	ReasonOwnValues        = "OwnValues"        // values of queues or exchanges hold against policies
 	ReasonImportedPolicies = "ImportedPolicies" // stored policies have not fully replaced imported ones

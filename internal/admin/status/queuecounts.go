@@ -13,6 +13,7 @@ type QueueCounts struct {
 	// The kept messages of a stream count as ready, and its readers as consumers.
 	Ready     uint64 `json:"ready"`
 	Dead      uint64 `json:"dead,omitempty"`
+	Delayed   uint64 `json:"delayed,omitempty"`
 	Unsettled uint64 `json:"unsettled"`
 	Consumers uint64 `json:"consumers"`
 

@@ -180,6 +180,11 @@ const (
 
 	// ComparedSummaries lets a node ask the others which of their replicas are dormant, and at which entry.
 	ComparedSummaries = 12
+	// ComputedPolicies lets the registry compute what RabbitMQ's policies do, and lets their time to live spare the
+	// messages that are present.
+	ComputedPolicies = 12
+	// BindsByPublish lets a user of RabbitMQ bind what its permission write covers.
+	BindsByPublish = 12
 )
 
 // Revocations lets the registry record the secrets that were revoked.

@@ -136,7 +136,7 @@ func (s *Store) writeHost(name string, change func(*hostRecord)) error {
 	record := s.hostRecord(prefix)
 	change(&record)
 	spec := control.DefinitionSpec{Type: routing.HostDefinition, VirtualHost: name, Value: encodeRecord(record)}
-	seen := control.Metadata{Name: definitions.RecordName(spec)}
+	seen := control.Metadata{Name: spec.RecordName()}
 	h := s.createdHosts()[prefix]
 	if h != nil && h.Spec == spec {
 		return nil

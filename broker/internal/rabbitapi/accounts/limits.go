@@ -8,7 +8,6 @@ import (
 	"weida/broker/control"
 	"weida/broker/internal/httpapi"
 	"weida/internal/admin/adminclient"
-	"weida/internal/admin/definitions"
 	"weida/internal/lists"
 	"weida/internal/protocol/routing"
 )
@@ -54,7 +53,7 @@ type HostLimits struct {
 
 // quotaOf returns the quota for the limit of a host. It has only a name if it does not exist.
 func (s *Store) quotaOf(prefix string) control.Quota {
-	name := definitions.RecordName(control.DefinitionSpec{Type: routing.HostDefinition, VirtualHost: s.NameOf(prefix)})
+	name := (&control.DefinitionSpec{Type: routing.HostDefinition, VirtualHost: s.NameOf(prefix)}).RecordName()
 	q := lists.First(s.reg.Quotas, func(q control.Quota) bool { return q.Metadata.Name == name })
 	q.Metadata.Name = name
 	return q

@@ -131,6 +131,15 @@ func (s *Store) Permissions(host, user string) (list []Permission, _ error) {
 	return list, err
 }
 
+// PolicyHosts returns the prefixes of the virtual hosts in which a user is a policymaker.
+func (s *Store) PolicyHosts(user string) []string {
+	u := s.account(user)
+	if u.isLockedOut() || !slices.Contains(u.tags, definitions.Policymaker) {
+		return nil
+	}
+	return slices.Collect(maps.Keys(u.grants))
+}
+
 // PutPermission sets a user's permission in a virtual host.
 func (s *Store) PutPermission(p Permission) (created bool, _ error) {
 	if !p.Configure.stated || !p.Write.stated || !p.Read.stated {

@@ -12,9 +12,9 @@ import (
 
 // Import writes the entries of a definitions file that are in the host. A dry run only checks them.
 func (h *Host) Import(t *definitions.Topology, dry bool) error {
-	if len(t.Policies) > 0 {
-		if err := h.importPolicies(t.Policies, dry); err != nil {
-			return err
+	for _, p := range t.Policies {
+		if _, err := h.PutPolicy(p, dry); err != nil {
+			return within(err, "the policy "+httpapi.Quoted(p.Name))
 		}
 	}
 	err := declare.Each(t.Exchanges, func(e *definitions.Exchange) error {

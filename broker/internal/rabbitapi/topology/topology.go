@@ -25,6 +25,7 @@ import (
 // Host is a virtual host for one request. It is safe for concurrent use. Its methods take names without the prefix.
 type Host struct {
 	Name, Prefix string
+	Missing      bool // it was not created, and has nothing
 	Declarer     *declare.Declarer
 	Call         *httpapi.Call
 	Admin        *adminclient.Client // acts as the caller
@@ -85,7 +86,7 @@ func (h *Host) CheckName(kind control.Kind, name string) (err error) {
 		}
 		foreign := seen && routing.PrefixIn(full, declaredIn) != h.Prefix
 		switch {
-		case strings.Contains(name, "/") && (foreign || declare.IsInOtherHost(state, h.Prefix, full)):
+		case strings.Contains(name, "/") && (foreign || state.IsInOtherHost(h.Prefix, full)):
 			err = httpapi.Bad("the name %s belongs to another virtual host than %s, because it has a slash",
 				httpapi.Quoted(name), httpapi.Quoted(h.Name))
 		case foreign && declaredIn != "" && !h.isCreated(state):
@@ -109,7 +110,23 @@ func (h *Host) admit(need httpapi.Need, kind control.Kind, name string, targets 
 	if err := h.Call.Authorize(need, h.Prefix+name); err != nil {
 		return err
 	}
-	return cmp.Or(h.CheckNames(targets...), h.CheckName(kind, name))
+	return cmp.Or(h.CheckNames(targets...), h.CheckName(kind, name), h.checkExists())
+}
+
+// checkExists refuses a write to a host that is missing, so that a tool repeats it once the host has its settings.
+func (h *Host) checkExists() error {
+	if h.Missing {
+		return httpapi.Refuse(http.StatusNotFound, wire.BadRequest, "vhost_not_found")
+	}
+	return nil
+}
+
+// Purge deletes the messages of a queue.
+func (h *Host) Purge(name string) error {
+	return h.run(func(ctx context.Context, s *declare.Scope) error {
+		_, err := s.Purge(ctx, name)
+		return err
+	})
 }
 
 // checkLength refuses a name that AMQP clients could not use.
@@ -200,10 +217,14 @@ func (h *Host) AdmitBinding(b *definitions.Binding) error {
 	if err := h.admit(httpapi.ExchangeConsumer, control.KindExchange, b.Source); err != nil {
 		return err
 	}
+	need, kind := httpapi.QueueAdmin, control.KindQueue
 	if b.ToExchange {
-		return h.admit(httpapi.ExchangeAdmin, control.KindExchange, b.Destination)
+		need, kind = httpapi.ExchangeAdmin, control.KindExchange
 	}
-	return h.admit(httpapi.QueueAdmin, control.KindQueue, b.Destination)
+	if who, _ := h.Call.Principal(); who.MayBindByPublish(h.Prefix + b.Destination) {
+		return h.CheckName(kind, b.Destination)
+	}
+	return h.admit(need, kind, b.Destination)
 }
 
 // Bind makes a binding, and returns it as the registry has it.

@@ -6,6 +6,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"slices"
 	"sync"
 
@@ -62,6 +63,10 @@ func send(ctx context.Context, b *binder, all []*adminclient.Manifest, verb cont
 		if _, bindings := splitBindings(m); bindings != nil && x.err == nil {
 			unbound = append(unbound, unboundExchange{m, x.item, bindings})
 			return true
+		}
+		if m.Kind == control.KindDefinition && x.err != nil && !o.DryRun && verb == control.Apply {
+			show(m, reply{err: fmt.Errorf("%w; no queue or exchange was applied, because they may need it", x.err)})
+			return false
 		}
 		return show(m, x)
 	})

@@ -37,24 +37,3 @@ func TestRestoredQueueKeepsTheValuesOfItsPolicy(t *testing.T) {
 		}
 	})
 }
-
-func TestRestoreOfSuspendedPolicies(t *testing.T) {
-	t.Parallel()
-	virtual.Test(t, func(t *testing.T) {
-		source, target := startTestCluster(t, 1), startTestCluster(t, 1)
-		source.MakeQueue("q", control.QueueSpec{})
-		contents := source.backUpAll()
-		for _, kind := range []string{"operator-policy", "pending-policies"} {
-			text, err := json.Marshal(control.DefinitionSpec{
-				Type: kind, VirtualHost: "/", Name: "p", Value: `{"pattern":"","definition":{"max-length":1}}`,
-			})
-			succeed(t, err)
-			record := archive.Resource{Kind: string(control.KindDefinition), Name: kind, Spec: text}
-			contents.Resources = append(contents.Resources, record)
-		}
-		target.restoreAll(contents)
-		if q := target.Queue("q"); q.Spec.Delivery.MaxLength != 0 {
-			t.Errorf("the queue has %+v", q.Spec)
-		}
-	})
-}

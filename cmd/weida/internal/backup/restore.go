@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -15,7 +14,6 @@ import (
 	"weida/cmd/weida/internal/remote"
 	"weida/cmd/weida/internal/terminal"
 	"weida/internal/admin/adminclient"
-	"weida/internal/admin/definitions"
 	"weida/internal/admin/wording"
 	"weida/internal/cluster/kinds"
 	"weida/internal/rabbitspec"
@@ -166,8 +164,6 @@ func (r *restoreRun) execute(ctx context.Context, steps []*restoreStep) error {
 		switch {
 		case s.queue != nil:
 			queues, total = append(queues, s), total+s.queue.Bytes
-		case s.suspendsPolicies(): // a host that has policies refuses it
-			records = slices.Insert(records, 0, s)
 		case s.manifest.Kind == control.KindDefinition:
 			records = append(records, s)
 		case kinds.Of(s.manifest.Kind).RestoredLast:
@@ -209,15 +205,10 @@ func (r *restoreRun) execute(ctx context.Context, steps []*restoreStep) error {
 	return nil
 }
 
-func (s *restoreStep) suspendsPolicies() bool {
-	return s.manifest.Kind == control.KindDefinition &&
-		specOf[control.DefinitionSpec](s.manifest.Spec).Type == definitions.PendingType
-}
-
 // awaitsLifetime reports whether an interrupted restore has left a queue with LoadingLifetime.
 func (s *restoreStep) awaitsLifetime() bool {
 	return s.queue != nil && s.existing != nil &&
-		specOf[control.QueueSpec](s.existing.Spec).Lifetime == adminclient.LoadingLifetime
+		specOf[control.QueueSpec](s.existing.Spec).Lifetime == control.LoadingLifetime
 }
 
 // postponeExpiry gives LoadingLifetime to the new queues that need it. It returns the manifests that give them, and
@@ -230,7 +221,7 @@ func postponeExpiry(queues []*restoreStep) (expiring []*adminclient.Manifest, _ 
 		case s.awaitsLifetime():
 			final.Spec, err = withLifetime(s.existing.Spec, own)
 		case s.existing == nil && own.Expires != 0 && own.Expires < subscriberWait:
-			s.manifest.Spec, err = withLifetime(s.manifest.Spec, adminclient.LoadingLifetime)
+			s.manifest.Spec, err = withLifetime(s.manifest.Spec, control.LoadingLifetime)
 		default:
 			continue
 		}

@@ -503,7 +503,9 @@ func (p *restorePlanner) checkTogether(steps []*restoreStep) (obstacles []error)
 		it := p.existing[key]
 		_ = create(it.Kind, it.Metadata.Name, it.Spec, it.Status.Defaults) // one that is being deleted may break a rule
 	}
-	for _, s := range steps {
+	isDefinition := func(s *restoreStep) bool { return s.manifest.Kind == control.KindDefinition }
+	definitions := slices.DeleteFunc(slices.Clone(steps), func(s *restoreStep) bool { return !isDefinition(s) })
+	for _, s := range append(definitions, slices.DeleteFunc(slices.Clone(steps), isDefinition)...) { // as execute does
 		if s.existing != nil {
 			continue
 		}

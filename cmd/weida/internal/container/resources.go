@@ -2,7 +2,6 @@ package container
 
 import (
 	"cmp"
-	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -21,8 +20,8 @@ import (
 // manifestDir is where manifests are mounted.
 const manifestDir = "/etc/weida"
 
-// readDefinitions converts RabbitMQ's definitions, if there are any. It leaves out the policies of some virtual hosts.
-func (s *settings) readDefinitions(withStoredPolicies ...string) ([]*adminclient.Manifest, error) {
+// readDefinitions converts RabbitMQ's definitions, if there are any.
+func (s *settings) readDefinitions() ([]*adminclient.Manifest, error) {
 	if s.definitions == "" {
 		return nil, nil
 	}
@@ -31,7 +30,6 @@ func (s *settings) readDefinitions(withStoredPolicies ...string) ([]*adminclient
 		return nil, err
 	}
 	o := definitions.Options{Replicas: 1, Passwords: true, Declared: true, Development: true}
-	o.StoredPolicies = withStoredPolicies
 	result, err := definitions.Convert(text, o)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", s.definitions, err)
@@ -44,42 +42,6 @@ func (s *settings) readDefinitions(withStoredPolicies ...string) ([]*adminclient
 		return nil, fmt.Errorf("%s: %w", s.definitions, err)
 	}
 	return all, nil
-}
-
-// keepStoredPolicies converts the definitions again if stored policies have replaced those of a virtual host, because
-// the node would refuse the imported ones.
-func (s *start) keepStoredPolicies(ctx context.Context, a *adminclient.Client) error {
-	if s.defined == 0 {
-		return nil
-	}
-	all, err := a.List(ctx, control.KindDefinition)
-	if err != nil {
-		return err
-	}
-	var hosts, pending []string
-	for _, it := range all {
-		if spec := adminclient.As[control.Definition](it).Spec; definitions.IsPolicy(&spec) {
-			hosts = append(hosts, spec.VirtualHost)
-		} else if spec.Type == definitions.PendingType {
-			pending = append(pending, spec.VirtualHost)
-		}
-	}
-	hosts = slices.DeleteFunc(hosts, func(host string) bool { return slices.Contains(pending, host) })
-	if len(hosts) == 0 {
-		return nil
-	}
-	logged := len(s.settings.notes)
-	defined, err := s.settings.readDefinitions(hosts...)
-	if err != nil {
-		return err
-	}
-	for _, note := range s.settings.notes[logged:] {
-		if !slices.Contains(s.settings.notes[:logged], note) {
-			fmt.Fprintln(s.Stderr, "weida: note: "+note)
-		}
-	}
-	s.resources = slices.Concat(defined, s.resources[s.defined:])
-	return nil
 }
 
 // definitionsText returns a file, or the files of a directory as one, because they may refer to each other.

@@ -49,7 +49,6 @@ type start struct {
 	Options
 	settings  *settings
 	resources []*adminclient.Manifest
-	defined   int    // how many of the first resources come from the definitions
 	user      string // the default user, or ""
 	password  string
 	roots     *x509.CertPool
@@ -95,7 +94,6 @@ func (s *start) read() (err error) {
 		return err
 	}
 	s.resources = slices.Concat(defined, manifests)
-	s.defined = len(defined)
 	if login := s.settings.defaultLogin(defined, manifests); login != nil {
 		s.resources, s.user, s.password = append(s.resources, login), login.Name, login.Password.Text
 	}
@@ -139,9 +137,6 @@ func (s *start) open(ctx context.Context, n *broker.Node) (err error) {
 	a := adminclient.New(admin)
 	defer a.Close()
 	if err := replaceDefaultUser(ctx, a, s.Dir, s.user); err != nil {
-		return err
-	}
-	if err := s.keepStoredPolicies(ctx, a); err != nil {
 		return err
 	}
 	if err := apply.AtStart(adminclient.WithConsent(ctx), a, s.resources, s.Stderr); err != nil {

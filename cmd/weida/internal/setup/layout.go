@@ -74,6 +74,8 @@ type Layout struct {
 	Zones    []string // are given to the nodes in turn
 	AMQP     bool     // of init: the nodes get an AMQP listener
 	Redo     bool     // of init: the nodes get a redo file
+
+	RabbitMQAPI bool // of init: the nodes serve RabbitMQ's management API
 }
 
 // lastOffset is the offset of a node's highest port.
@@ -143,6 +145,9 @@ func (l *Layout) file(n plannedNode) nodefile.File {
 	f := nodefile.File{
 		Name: n.name, Key: nodeKeyName + nodefile.KeySuffix, Data: l.Data, Listen: a.Bind(0), Advertise: a.String(),
 		API: a.Bind(0), Monitor: a.Bind(monitorOffset), Redo: l.Redo,
+	}
+	if l.RabbitMQAPI {
+		f.RabbitMQAPI = new(true)
 	}
 	if l.Loopback {
 		f.Admin = nodefile.Address{Host: "127.0.0.1", Port: a.Port + loopbackOffset}.String()

@@ -231,7 +231,7 @@ func (c *lostCluster) newNode(dir string, l *Layout, ca *authority, n plannedNod
 	like := &c.nodes[0]
 	f.Trust, f.MessageMax, f.Consensus = like.file.Trust, like.file.MessageMax, like.file.Consensus
 	f.Redo = f.Redo || like.file.Redo
-	if ca != nil {
+	if ca != nil && f.RabbitMQAPI == nil {
 		f.RabbitMQAPI = like.file.RabbitMQAPI
 	}
 	if like.file.AMQP != nil {

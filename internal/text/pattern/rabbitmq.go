@@ -1,15 +1,13 @@
-package definitions
+package pattern
 
 import (
 	"regexp"
 	"slices"
 	"strings"
-
-	patterns "weida/internal/text/pattern"
 )
 
-// pattern is a regular expression of RabbitMQ. It is not anchored, and it matches bytes.
-type pattern struct {
+// RabbitMQ is a regular expression of RabbitMQ. It is not anchored, and it matches bytes.
+type RabbitMQ struct {
 	re       *regexp.Regexp // nil matches nothing
 	excluded []*regexp.Regexp
 }
@@ -17,9 +15,9 @@ type pattern struct {
 // nowhere matches the idiom for "does not contain", ^((?!X).)*$.
 var nowhere = regexp.MustCompile(`^\^\((?:\?:)?\(\?!(.*)\)\.\)\*\$$`)
 
-// compilePattern reports false for an expression that it cannot evaluate. Of PCRE's additions to Go's syntax, it knows
+// CompileRabbitMQ reports false for an expression that it cannot evaluate. Of PCRE's additions to Go's syntax, it knows
 // the usual negative lookaheads: those at the start, and the idiom nowhere.
-func compilePattern(source string) (p pattern, ok bool) {
+func CompileRabbitMQ(source string) (p RabbitMQ, ok bool) {
 	source = bytesAsRunes(source)
 	var excluded []string
 	if m := nowhere.FindStringSubmatch(source); m != nil && indexOutside(m[1], ')') < 0 {
@@ -29,21 +27,25 @@ func compilePattern(source string) (p pattern, ok bool) {
 		rest := source[len("^(?!"):]
 		end := indexOutside(rest, ')')
 		if end < 0 || strings.IndexAny(rest[end+1:], "*+?{") == 0 {
-			return pattern{}, false
+			return RabbitMQ{}, false
 		}
 		source, excluded = "^"+rest[end+1:], append(excluded, "^(?:"+rest[:end]+")")
 	}
 	for _, one := range append(excluded, source) {
-		re, _, err := patterns.Compile(one, patterns.StepsMax)
+		re, _, err := Compile(one, StepsMax)
 		if err != nil {
-			return pattern{}, false
+			return RabbitMQ{}, false
 		}
 		p.excluded = append(p.excluded, re)
 	}
-	return pattern{p.excluded[len(excluded)], p.excluded[:len(excluded)]}, true
+	return RabbitMQ{p.excluded[len(excluded)], p.excluded[:len(excluded)]}, true
 }
 
-func (p pattern) matches(name string) bool {
+// Parts returns the expression without its negative lookaheads, or nil if it is invalid, and whether it has any.
+func (p RabbitMQ) Parts() (_ *regexp.Regexp, excludes bool) { return p.re, len(p.excluded) > 0 }
+
+// Matches reports whether the pattern matches a name.
+func (p RabbitMQ) Matches(name string) bool {
 	name = bytesAsRunes(name)
 	return p.re != nil && p.re.MatchString(name) &&
 		!slices.ContainsFunc(p.excluded, func(re *regexp.Regexp) bool { return re.MatchString(name) })

@@ -1,0 +1,171 @@
+package control
+
+import (
+	"crypto/sha256"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+
+	"weida/internal/lists"
+	"weida/internal/protocol/routing"
+)
+
+// The registry itself makes a policy when it knows the values and some names, and not the pattern. The pattern of such
+// a policy lists those names. One policy may need several parts, which all have its name in PolicyValue.PartOf. They
+// end together when the policy of that name is written or deleted.
+
+const (
+	// listedPriority keeps the names of such a policy from others until it is replaced.
+	listedPriority = 1000
+	// listedPatternMax limits the JSON of such a pattern, in bytes.
+	listedPatternMax = 8000
+)
+
+// listing is a policy without its pattern.
+type listing struct {
+	prefix, name, applyTo string
+	operator              bool
+	definition            string // its JSON
+}
+
+// addPart stores a part of a policy under the first free name.
+func (s *State) addPart(l listing, pattern string, priority, at int64) {
+	if flaw(l.name, 1, NameMax-len("-10000")) != "" {
+		l.name = "imported"
+	}
+	value := PolicyValue{
+		Pattern: pattern, ApplyTo: l.applyTo, Definition: parseJSON[PolicyKeys](l.definition),
+		Priority: priority, PartOf: l.name,
+	}
+	spec := DefinitionSpec{PolicyType(l.operator), hostOfPrefix(l.prefix), l.name, value.String()}
+	if created := s.policies.hosts[l.prefix]; created != "" {
+		spec.VirtualHost = created
+	}
+	isTaken := func(d Definition) bool {
+		return d.Metadata.Name == spec.RecordName() ||
+			(d.Spec.Type == spec.Type && d.Spec.Name == spec.Name && d.Spec.prefix() == l.prefix)
+	}
+	for n := 2; slices.ContainsFunc(s.definitions.sorted, isTaken); n++ {
+		spec.Name = fmt.Sprintf("%s-%d", l.name, n)
+	}
+	s.storeDefinition(spec.RecordName(), spec, at)
+}
+
+// RecordName returns the name for a new Definition.
+func (s *DefinitionSpec) RecordName() string {
+	name := s.Type + ":" + strings.NewReplacer("%", "%25", ":", "%3A").Replace(s.VirtualHost)
+	if s.Name != "" {
+		name += ":" + s.Name
+	}
+	if len(name) > NameMax {
+		return fmt.Sprintf("%s:%x", s.Type, sha256.Sum256([]byte(name)))
+	}
+	return name
+}
+
+func (s *State) storeDefinition(name string, spec DefinitionSpec, at int64) {
+	s.definitions.mutate(&Mutation{Verb: Apply, Kind: KindDefinition, Name: name, Definition: &spec, At: at}, &s.history)
+	s.policies = s.policies.next(s.definitions.sorted)
+}
+
+func (s *State) dropDefinition(name string) {
+	s.definitions.mutate(&Mutation{Verb: Delete, Kind: KindDefinition, Name: name}, &s.history)
+	s.policies = s.policies.next(s.definitions.sorted)
+}
+
+// partsEndedBy returns the names of the other definitions that end with the mutation of a definition.
+func (s *State) partsEndedBy(m *Mutation) (names []string) {
+	old := s.definitions.byName[m.Name]
+	if old == nil || !s.computesPolicies() {
+		return nil
+	}
+	first := s.policies.bySpec[old.Spec]
+	if first == nil || (m.Definition != nil && parseJSON[PolicyValue](m.Definition.Value).PartOf != "") {
+		return nil
+	}
+	for _, d := range s.definitions.sorted {
+		p := s.policies.bySpec[d.Spec]
+		if p != nil && p != first && p.prefix == first.prefix && p.Operator == first.Operator && p.Value.PartOf == first.Name {
+			names = append(names, d.Metadata.Name)
+		}
+	}
+	return names
+}
+
+// namedPolicies returns the policies whose values a record has.
+func (r *PolicyRecord) namedPolicies() []namedPolicy {
+	if len(r.Imported) > 0 {
+		return r.Imported
+	}
+	return []namedPolicy{
+		{r.Policy + r.Absent.Policy, false, r.Definition}, {r.OperatorPolicy + r.Absent.OperatorPolicy, true, r.Definition},
+	}
+}
+
+// listingOf returns the listing that gives a type of resource the values of a policy, or the zero one without any.
+func listingOf(p namedPolicy, kind, prefix string) listing {
+	keys := maps.Clone(p.Definition)
+	maps.DeleteFunc(keys, func(key string, _ json.RawMessage) bool {
+		return !slices.Contains(EffectiveKeys, key) || keys.CheckKey(key, p.Operator) != nil
+	})
+	if p.Name == "" || len(keys) == 0 || keys.check(p.Operator) != nil {
+		return listing{}
+	}
+	return listing{prefix, p.Name, targetOf(kind), p.Operator, jsonText(keys)}
+}
+
+// listQueue lets a declared queue keep the values of the policies in a record that its virtual host lacks.
+func (s *State) listQueue(q *Queue, record *PolicyRecord, at int64) {
+	for _, p := range record.namedPolicies() {
+		if p.Name != "" && q.takesPolicies() {
+			s.listName(p, q.Spec.declaredType(), q.prefix(), q.Metadata.Name, at)
+		}
+	}
+}
+
+// listExchange is listQueue for an exchange.
+func (s *State) listExchange(e *Exchange, record *exchangeRecord, at int64) {
+	if record.Alternate != "" {
+		name := e.Metadata.Name
+		s.listName(record.namedPolicy(), typeExchange, routing.PrefixIn(name, e.Spec.VirtualHost), name, at)
+	}
+}
+
+func (r *exchangeRecord) namedPolicy() namedPolicy {
+	p := namedPolicy{Name: r.policy(), Definition: make(PolicyKeys)}
+	p.Definition.setText(keyAlternate, r.Alternate)
+	return p
+}
+
+// listName adds a full name to a part of a policy, unless somebody has written that policy or a part has the name.
+func (s *State) listName(p namedPolicy, kind, prefix, name string, at int64) {
+	l := listingOf(p, kind, prefix)
+	isWritten := func(other *Policy) bool {
+		return other.Name == p.Name && other.Operator == p.Operator && other.Value.PartOf == ""
+	}
+	policies := s.policies.match(kind, prefix, name)
+	winner := *policies.slot(p.Operator)
+	isListed := winner != nil && (winner.Name == p.Name || winner.Value.PartOf == p.Name)
+	if l == (listing{}) || isListed || slices.ContainsFunc(s.policies.byPrefix[prefix], isWritten) {
+		return
+	}
+	const start, priority = "^(?:", listedPriority + 1 // a name wins over a listed prefix
+	term := regexp.QuoteMeta(name[len(prefix):]) + "$"
+	part, found := lists.Lookup(s.definitions.sorted, func(d Definition) bool {
+		o := s.policies.bySpec[d.Spec]
+		return o != nil && o.Value.Priority == priority && len(d.Spec.Value) < listedPatternMax &&
+			strings.HasPrefix(o.Value.Pattern, start) &&
+			l == listing{o.prefix, o.Value.PartOf, o.Value.ApplyTo, o.Operator, jsonText(o.Value.Definition)}
+	})
+	if !found {
+		s.addPart(l, start+term+")", priority, at)
+		return
+	}
+	value := s.policies.bySpec[part.Spec].Value
+	value.Pattern = start + term + "|" + strings.TrimPrefix(value.Pattern, start)
+	part.Spec.Value = value.String()
+	s.storeDefinition(part.Metadata.Name, part.Spec, at)
+}
