@@ -5,6 +5,7 @@ package pagetest
 import (
 	"testing"
 
+	"weida/broker/client"
 	"weida/broker/control"
 	"weida/internal/testbed/tier"
 )
@@ -31,7 +32,14 @@ func TestBrowserDefaults(t *testing.T) {
 	p.set("spec.queue.delivery.maxAttempts", "5")
 	p.submit("Saved")
 
-	p.open("#defaults-compare", "shop/old", "delivery.maxAttempts: none → 5", "fail 5 times will be deleted")
+	c.publish("shop/old", "p", client.Message{})
+	failing := c.Consumer(c.client, "shop/old", client.ConsumerOptions{Credit: 1})
+	for d := range c.Each(failing.Deliveries(c.Ctx)) {
+		c.Check(d.Release(c.Ctx))
+		break
+	}
+	c.Until("the message has failed", func() bool { return c.Live("shop/old").Released > 0 })
+	p.open("#defaults-compare", "shop/old", "delivery.maxAttempts: none → 5", "A maxAttempts of 5 may delete")
 	p.inspect("compare-defaults")
 	if c.Queue("shop/old").Spec.Delivery.MaxAttempts != 0 {
 		t.Error("the queue has changed before the confirmation")

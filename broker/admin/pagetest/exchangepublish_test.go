@@ -51,7 +51,7 @@ func TestBrowserMessageThroughAnExchange(t *testing.T) {
 	if d.Headers["__TypeId__"] != "order" || d.RoutingKey != key {
 		t.Errorf("the consumer got the key %q and the headers %v", d.RoutingKey, d.Headers)
 	}
-	c.open(action("delete"), "this removes 1 binding: exchange/events -> queue/jobs")
+	c.open(action("delete"), "This removes 1 binding: exchange/events -> queue/jobs")
 	c.press("#dialog-cancel")
 
 	c.visit("#/connections")

@@ -54,7 +54,7 @@ func TestBrowserHistory(t *testing.T) {
 	c.submit("beyond the new limits is deleted")
 	spec.History.Age /= 2
 	c.checkSpec(orders, spec)
-	c.open(action("delete"), "Its history of 5 messages")
+	c.open(action("delete"), "This deletes a history of 5 messages")
 }
 
 func (c *console) checkClosingAReader(name string) {

@@ -34,6 +34,8 @@ func (o *otherRelease) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case r.Method == http.MethodPost:
 		w.WriteHeader(http.StatusForbidden)
 		fmt.Fprintf(w, `{"code":"E1201","message":%s}`, literal("Not for you "+markup))
+	case r.URL.Query().Has("review"):
+		w.WriteHeader(http.StatusBadRequest)
 	case r.Method == http.MethodPut:
 		o.change(w, r)
 	case strings.HasPrefix(r.URL.Path, "/v1/overview/queues/"):

@@ -46,6 +46,7 @@ func (c *console) deleteFailed() {
 
 func TestBrowserAsksBeforeItEndsDeadLetters(t *testing.T) {
 	c := openConsole(t, "#/queues/failed")
+	c.allowFailingRequests()
 	c.open(action("delete"), "Delete failed?", "jobs loses its dead-letter queue", "mail loses its dead-letter queue")
 	c.inspect("delete-losses")
 	c.set("drainDeadline", "0s")

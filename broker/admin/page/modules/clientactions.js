@@ -102,8 +102,11 @@ export function editClient(client) {
   const form = new SpecForm(client.spec), target = targetOf(client);
   openEditor({
     target, form, content: rightsFields(form),
-    // A spec without limits would keep them.
-    finish: (spec) => ({ ...withoutUnusedLists(spec), limits: spec.limits ?? (target.resource.spec.limits && {}) }),
+    // A spec keeps the secrets and the limits that it leaves out.
+    finish: (spec) => ({
+      ...withoutUnusedLists(spec), fingerprint: "", tokens: undefined, passwords: undefined,
+      limits: spec.limits ?? (target.resource.spec.limits && {}),
+    }),
     risks: (_, after) => [
       isOwn(client) && after.role !== "admin" && "You are logged in as this client, and could not undo the change.",
     ],

@@ -184,7 +184,7 @@ export function openEditor({ target, form, content, risks = () => [], finish = (
         return dialog.note(warning("Not saved yet.", found.map(sentence), "Press Save again to confirm."));
       }
       try {
-        const { changed, warnings = [] } = await target.apply(spec, harms.length > 0 ? { yes: 1 } : {});
+        const { changed, warnings = [] } = await target.apply(spec, harms.length > 0 ? { yes: 1 } : dialog.consent);
         return [changed ? `Saved ${name}.` : `${name} is unchanged.`, warnings.map((text) => el("small", text))];
       } catch (error) {
         if (!(error instanceof SpecChanged) || !dialog.isOpen) throw error;
