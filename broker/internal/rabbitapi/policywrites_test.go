@@ -15,7 +15,8 @@ import (
 // applyManifest applies a manifest through the admin API.
 func (r rig) applyManifest(kind control.Kind, name string, spec any) *adminclient.Resource {
 	r.T.Helper()
-	it, err := r.Admin(0).Apply(r.Ctx, adminclient.NewManifest(kind, name, spec), adminclient.ChangeOptions{})
+	it, err := r.Admin(0).Apply(adminclient.WithConsent(r.Ctx), adminclient.NewManifest(kind, name, spec),
+		adminclient.ChangeOptions{})
 	r.Check(err)
 	return it
 }

@@ -80,7 +80,7 @@ func TestHTTPReceiptOfDeletedQueue(t *testing.T) {
 		u := r.Keyless(0)
 		u.Post(rig.OnQ+"?producer=p&seq=1", "old")
 		old := u.Post(rig.ReceiveNow, "").Messages[0]
-		_, err := u.Try("DELETE", "/v1/queues/q?drainDeadline=0s", nil)
+		_, err := u.Try("DELETE", "/v1/queues/q?drainDeadline=0s&yes=1", nil)
 		r.Check(err)
 		r.Until("the queue is gone", func() bool { return len(r.Nodes[0].Registry().Queues) == 0 })
 		r.MakeQueue("q", control.QueueSpec{})

@@ -126,7 +126,7 @@ func TestStoppedBindingsAreReported(t *testing.T) {
 		r.declareJobs(r.addClient(0, "old", application()))
 		url := r.addClient(0, "new", application())
 		p := r.publisher(r.connectTo(url))
-		if stops := r.revoke("old", adminclient.ChangeOptions{}); len(stops) != 3 ||
+		if stops := r.revoke("old", adminclient.ChangeOptions{Stop: true}); len(stops) != 3 ||
 			!slices.Contains(stops, `the binding from "work" to the queue "jobs" with the key "" stops`) {
 			t.Errorf("the revocation stops %q", stops)
 		}
@@ -165,8 +165,9 @@ func TestRevocationPassesToTheCaller(t *testing.T) {
 	virtual.Test(t, func(t *testing.T) {
 		r := start(t, 1)
 		r.declareJobs(r.addClient(0, "old", application()))
-		if stops := r.revoke("old", adminclient.ChangeOptions{TakeOver: true}); len(stops) > 0 {
-			t.Errorf("the revocation stops %q", stops)
+		if passed := r.revoke("old", adminclient.ChangeOptions{}); len(passed) != 3 ||
+			!slices.Contains(passed, `the binding from "work" to the queue "jobs" with the key "" passes to you`) {
+			t.Errorf("the revocation says %q", passed)
 		}
 		r.failJob(r.publisher(r.connect(0)))
 	})
