@@ -104,28 +104,28 @@ func TestDormantReplicaFromAnOlderDiskCatchesUp(t *testing.T) {
 
 func TestDormantLeaderBehindACutLinkReportsNoOldCount(t *testing.T) {
 	t.Parallel()
-	for name, cut := range map[string]func(from, to int) bool{
-		"one link":   func(from, to int) bool { return from+to == 1 && from*to == 0 },
-		"both links": relay.Isolate(0, true),
-	} {
-		virtual.Run(t, name, func(t *testing.T) {
-			r := inprocess.Relay(inprocess.New(t, 3, inprocess.AdminPort, leavesIdleClosed))
-			r.StartAll()
-			c := withIdleQueues(&rig.Cluster{Cluster: r.Cluster})
-			c.coldStart()
-			c.wantDormant("other", "q")
-			r.Network.Set(relay.Faults{Cut: cut})
-			conn, err := client.Dial(c.Ctx, r.OptionsFrom(1))
-			c.Check(err)
-			defer conn.Close()
-			time.Sleep(6 * time.Second)
-			c.Store(conn, "q", client.Message{})
-			time.Sleep(3 * time.Second)
-			for i, n := range c.Nodes {
-				if live, leads := n.Live(c.Queue("q").Metadata.UID); leads && live.Ready != 2 {
-					t.Errorf("node %d counts %d of 2 messages", i+1, live.Ready)
-				}
-			}
-		})
+	for follower := 1; follower < 3; follower++ {
+		oneLink := func(from, to int) bool { return min(from, to) == 0 && max(from, to) == follower }
+		virtual.Run(t, fmt.Sprint("to node ", follower+1), func(t *testing.T) { publishBehindACut(t, oneLink, follower) })
+	}
+	virtual.Run(t, "to both", func(t *testing.T) { publishBehindACut(t, relay.Isolate(0, true), 1) })
+}
+
+func publishBehindACut(t *testing.T, cut func(from, to int) bool, follower int) {
+	r := inprocess.Relay(inprocess.New(t, 3, inprocess.AdminPort, leavesIdleClosed))
+	r.StartAll()
+	c := withIdleQueues(&rig.Cluster{Cluster: r.Cluster})
+	c.coldStart()
+	c.wantDormant("other", "q")
+	r.Network.Set(relay.Faults{Cut: cut})
+	conn, err := client.Dial(c.Ctx, r.OptionsFrom(follower))
+	c.Check(err)
+	defer conn.Close()
+	c.Store(conn, "q", client.Message{})
+	time.Sleep(8 * time.Second)
+	for i, n := range c.Nodes {
+		if live, leads := n.Live(c.Queue("q").Metadata.UID); leads && live.Ready != 2 {
+			t.Errorf("node %d counts %d of 2 messages", i+1, live.Ready)
+		}
 	}
 }
