@@ -98,6 +98,7 @@ func (n *Node) open() (err error) {
 		Join:    c.Join, Advertise: c.Advertise, ListenAddress: c.Listen, Admin: c.Admin, RaftStreams: c.Consensus.Streams,
 		MaxVersion: c.test.VersionLimit, Connectors: c.Connectors, Drivers: c.Drivers, AbsentTimeout: c.test.Absent,
 		Listen: n.listen, Client: n.clientOptions, Observe: n.latency.Record, Zone: c.Zone, WallClock: c.test.WallClock,
+		Volatile:    c.refusedAsVolatile,
 		DormantFrom: c.test.DormantFrom, ScrubBytes: c.ScrubBytes, ScrubEvery: c.ScrubEvery,
 		OthersWentOn: func() bool { return n.ops.OthersWentOn() },
 		DrainClients: func(node uint64) bool { return n.ops.DrainClientsOf(node) },

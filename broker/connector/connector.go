@@ -31,6 +31,8 @@ type Options struct {
 	Dir    string         // the only directory that it may use; holds its state file
 	Client client.Options // the node to dial, and the identity to use
 	Files  fsync.FS       // fsync.OS() if nil
+	// Volatile, if not nil, returns why a file sink cannot flush in a directory, or "".
+	Volatile func(dir string) string
 	// Wake, if not nil, is called when the status changes its phase or reason. It must not block.
 	Wake func()
 	// Changed, if not nil, is called likewise, with the new status.

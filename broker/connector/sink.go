@@ -120,6 +120,11 @@ func (s *sink) cutUnaccepted() error {
 // open opens or creates the file. It truncates the records of messages that were not accepted and will be delivered
 // again.
 func (s *sink) open() (err error) {
+	if volatile := s.c.o.Volatile; volatile != nil {
+		if why := volatile(filepath.Dir(s.at.file)); why != "" {
+			return &PathError{s.at.file, "would lose its flushed records in a power cut, because " + why}
+		}
+	}
 	st, err := s.c.load(s.at)
 	if err != nil {
 		return err

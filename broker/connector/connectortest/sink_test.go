@@ -232,3 +232,20 @@ func TestSinkForgets(t *testing.T) {
 		}
 	})
 }
+
+func TestSinkAcceptsNothingForAFileInMemory(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		r.publish("one")
+		o := r.options(sinkSpec())
+		o.Volatile = func(dir string) string { return dir + " is a tmpfs" }
+		u := r.run(o)
+		if s := u.untilWhy(control.Pending, "PathRefused"); !strings.Contains(fmt.Sprint(s), "is a tmpfs") {
+			t.Errorf("the status is %+v", s)
+		}
+		u.stop()
+		if n := r.left(); n != 1 {
+			t.Errorf("%d messages are left", n)
+		}
+	})
+}

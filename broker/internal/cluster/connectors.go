@@ -23,6 +23,7 @@ import (
 // connectorRuntime implements control.ConnectorRuntime. A connector is an ordinary client of this node. It acts as
 // Manager.SharedIdentity, so it keeps its producer or subscription when it moves to another node.
 type connectorRuntime struct {
+	volatile  func(dir string) string
 	dir       string // "" if the node has none
 	drivers   []driver.Driver
 	identity  endpoint.Fingerprint // Manager.SharedIdentity
@@ -90,7 +91,8 @@ func (c *connectorRuntime) run(k *control.Connector) {
 	log := newConnectorLog(c.log, r.name)
 	r.connector = connector.New(connector.Options{
 		UID: uid, Spec: k.Spec, Dir: c.dir, Client: c.client(), Files: c.files, Wake: func() { c.wake(uid) },
-		Drivers: c.drivers, Cluster: c.scope(&k.Metadata), Changed: log.changed, Rejected: log.rejected,
+		Volatile: c.volatile,
+		Drivers:  c.drivers, Cluster: c.scope(&k.Metadata), Changed: log.changed, Rejected: log.rejected,
 		Queue: func() connector.QueueInfo {
 			q, _ := c.registry.Queue(queue)
 			return connector.QueueInfo{UID: q.Metadata.UID, DeadLetters: q.Spec.Delivery.KeepsDeadLetters()}

@@ -76,6 +76,8 @@ type Config struct {
 	MaxVersion    uint32 // the highest cluster version that this node supports
 	Connectors    string
 	Drivers       []driver.Driver
+	// Volatile is connector.Options.Volatile.
+	Volatile func(dir string) string
 	// AbsentTimeout replaces the reconciler's default timeout if it is not zero.
 	AbsentTimeout time.Duration
 	// OthersWentOn reports whether another node answers true to Manager.WentOnWithout for this one.
@@ -176,7 +178,7 @@ func New(c Config) (_ *Manager, err error) {
 	m.connectors = &connectorRuntime{
 		dir: c.Connectors, drivers: c.Drivers, identity: m.SharedIdentity(), files: c.Dir.FS, log: c.Dir.Log,
 		client: c.Client, producers: c.Producers, registry: m.Registry, tasks: m.tasks,
-		running: make(map[uint64]*runningConnector),
+		volatile: c.Volatile, running: make(map[uint64]*runningConnector),
 	}
 	m.Movers = &Movers{
 		catchUp: m.CatchUp, isFull: c.RequesterIsFull, skip: c.SkipCopy, awaitRoutes: c.AwaitRoutes,
