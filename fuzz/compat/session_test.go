@@ -234,8 +234,17 @@ func listOutputs(c *cluster, f facts, bin string, lines []string) {
 	}
 }
 
+// needConsent are the recorded lines that destroy or weaken something. They take the upgrade step of the changelog.
+var needConsent = []string{
+	"redrive jobs-dead --to quick --count 1 -o json", "delete queue quick --drain-deadline 0s --wait",
+	"delete exchange copies -o json",
+}
+
 func listOutput(c *cluster, f facts, bin, line string) {
 	r := c.try(bin, strings.Fields(line)...)
+	if slices.Contains(needConsent, line) && strings.Contains(r.stdout+r.stderr, "E5019") {
+		r = c.try(currentBinary(c.t), strings.Fields(line+" --yes")...)
+	}
 	f.add("run %s: exit %d", line, r.status)
 	if r.status != 0 {
 		c.t.Logf("weida %s: exit %d: %s", line, r.status, r.stderr)

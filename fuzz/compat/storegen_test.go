@@ -48,12 +48,12 @@ func (g *generator) writeStores(prefix string) {
 
 	replicas := strconv.Itoa(size)
 	busy := []string{"solo"}
-	g.create("solo", "--messages", "5000", "--bytes", "1GiB", "--drain-deadline", "90s")
+	g.create("solo", "--replicas", "1", "--messages", "5000", "--bytes", "1GiB", "--drain-deadline", "90s")
 	if size > 1 {
 		busy = append(busy, "replicated")
 		g.create("replicated", "--replicas", replicas, "--message-bytes", "32MiB")
 	}
-	g.create("written", "--durability", "written")
+	g.create("written", "--replicas", "1", "--durability", "written")
 	g.create("empty", "--replicas", replicas)
 	g.create("deleted", "--replicas", replicas)
 	g.run(g.bin, "delete", "queue", "deleted", "--drain-deadline", "0s", "--wait")

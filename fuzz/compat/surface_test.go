@@ -19,7 +19,9 @@ const surfaceFile = "surface.txt"
 func TestSurface(t *testing.T) {
 	tier.System(t)
 	t.Parallel()
-	for _, line := range missing(readFacts(t, surfaceFile, releases), surface(t, currentBinary(t), latestRelease())) {
+	recorded := readFacts(t, surfaceFile, releases)
+	delete(recorded, "flag weida create --replicas defaults to 1") // the changelog has the upgrade step
+	for _, line := range missing(recorded, surface(t, currentBinary(t), latestRelease())) {
 		t.Errorf("no longer true: %s", line)
 	}
 }

@@ -125,7 +125,7 @@ func (l *life) manifests(t *testing.T) {
 	l.kubectl(t, "create secret generic partner --from-literal=password=the-first")
 	l.upgrade(t, partner...)
 	l.weida(t, "client revoke partner")
-	l.refused(t, "its password was revoked", partner...)
+	l.refused(t, "a password was revoked", partner...)
 	l.kubectl(t, `patch secret partner -p {"stringData":{"password":"the-second"}}`)
 	l.upgrade(t, partner...)
 

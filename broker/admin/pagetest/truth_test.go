@@ -21,8 +21,6 @@ import (
 // openConsole starts one node with the queues jobs and mail, which share the dead-letter queue failed.
 func openConsole(t *testing.T, fragment string) *console {
 	t.Helper()
-	tier.System(t)
-	t.Parallel()
 	cluster := newCluster(t, 1, true)
 	cluster.MakeQueue("failed", control.QueueSpec{})
 	for _, name := range []string{"jobs", "mail"} {
@@ -45,6 +43,8 @@ func (c *console) deleteFailed() {
 }
 
 func TestBrowserAsksBeforeItEndsDeadLetters(t *testing.T) {
+	tier.System(t)
+	t.Parallel()
 	c := openConsole(t, "#/queues/failed")
 	c.allowFailingRequests()
 	c.open(action("delete"), "Delete failed?", "jobs loses its dead-letter queue", "mail loses its dead-letter queue")
@@ -62,6 +62,8 @@ func TestBrowserAsksBeforeItEndsDeadLetters(t *testing.T) {
 }
 
 func TestBrowserListsOnlyOwnDeadLetters(t *testing.T) {
+	tier.System(t)
+	t.Parallel()
 	c := openConsole(t, "")
 	for i := range 6 {
 		c.kill("mail", fmt.Sprint("foreign", i), uint64(i+1))
@@ -75,6 +77,8 @@ func TestBrowserListsOnlyOwnDeadLetters(t *testing.T) {
 }
 
 func TestBrowserRemovesNoMessageOfALaterQueue(t *testing.T) {
+	tier.System(t)
+	t.Parallel()
 	c := openConsole(t, "")
 	c.allowFailingRequests()
 	c.kill("jobs", "old", 1)
@@ -92,6 +96,8 @@ func TestBrowserRemovesNoMessageOfALaterQueue(t *testing.T) {
 }
 
 func TestBrowserAsksBeforeAMoveIntoATimeToLive(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
 	c := openConsole(t, "")
 	c.allowFailingRequests()
 	c.MakeQueue("brief", control.QueueSpec{Delivery: control.DeliveryPolicy{TTL: control.Duration(time.Hour)}})
@@ -104,6 +110,8 @@ func TestBrowserAsksBeforeAMoveIntoATimeToLive(t *testing.T) {
 }
 
 func TestBrowserTestsRoutesWithHeaders(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
 	c := openConsole(t, "")
 	c.MakeExchange("match", control.ExchangeHeaders, control.Binding{Queue: "mail", Headers: map[string]string{"to": "a"}})
 	c.visit("#/exchanges/match")
@@ -138,6 +146,8 @@ func TestBrowserTestsRoutesWithHeaders(t *testing.T) {
 }
 
 func TestBrowserCountsDownToADueTime(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
 	c := openConsole(t, "")
 	c.publish("jobs", "p", client.Message{Bytes: []byte("later"), Delay: 50 * time.Minute})
 	c.visit("#/queues/jobs")
@@ -146,6 +156,8 @@ func TestBrowserCountsDownToADueTime(t *testing.T) {
 }
 
 func TestBrowserRefusesValuesThatMeanSomethingElse(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
 	c := openConsole(t, "#/clients")
 	c.open("#client-create", "New client")
 	c.set("metadata.name", "shop", "spec.fingerprint", c.Identity("shop").Fingerprint().String())
@@ -161,7 +173,7 @@ func TestBrowserRefusesValuesThatMeanSomethingElse(t *testing.T) {
 }
 
 func TestBrowserKnowsAConnectionAfterARestart(t *testing.T) {
-	tier.System(t)
+	tier.Long(t)
 	t.Parallel()
 	cluster := configureCluster(t, 1, false)
 	cluster.Configs[0].AMQP = broker.AMQPListener{Listen: "127.0.0.1:0", Guest: true}
@@ -186,7 +198,7 @@ func TestBrowserKnowsAConnectionAfterARestart(t *testing.T) {
 }
 
 func TestBrowserShowsNoTotalWithoutAMajority(t *testing.T) {
-	tier.System(t)
+	tier.Long(t)
 	t.Parallel()
 	cluster := newCluster(t, 3, true)
 	cluster.MakeQueue("jobs", control.QueueSpec{Replicas: 3})

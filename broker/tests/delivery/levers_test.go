@@ -288,7 +288,8 @@ func TestRedriveDeletesNothingInAShortQueue(t *testing.T) {
 		publishTo(r, "short", textMessage("own"))
 		publishTo(r, "dead", textMessage("a"), textMessage("b"))
 		for _, dry := range []bool{true, false} {
-			_, err := r.API.Redrive(r.Ctx, "dead", adminclient.RedriveOptions{To: "short", DryRun: dry})
+			_, err := r.API.Redrive(adminclient.WithConsent(r.Ctx), "dead",
+				adminclient.RedriveOptions{To: "short", DryRun: dry})
 			wantRefusal(r, err, wire.QueueFull, `"short"`)
 		}
 		if got := bodiesIn(r, "dead") + " | " + bodiesIn(r, "short"); got != "b | own a" {

@@ -47,9 +47,10 @@ func TestMoveCountsATargetsHeadersInAMixedCluster(t *testing.T) {
 			from := fmt.Sprint("from", sources)
 			r.MakeQueue(from, rig.On("n1"))
 			publishTo(r, from, job, job)
+			ctx := adminclient.WithConsent(r.Ctx)
 			for _, dry := range []bool{true, false} {
-				_, moved := r.Admin(0).TakeSelection(r.Ctx, from, to, status.Selection{Offsets: []uint64{0}}, dry)
-				_, redriven := r.Admin(0).Redrive(r.Ctx, from, adminclient.RedriveOptions{To: to, DryRun: dry})
+				_, moved := r.Admin(0).TakeSelection(ctx, from, to, status.Selection{Offsets: []uint64{0}}, dry)
+				_, redriven := r.Admin(0).Redrive(ctx, from, adminclient.RedriveOptions{To: to, DryRun: dry})
 				for _, err := range []error{moved, redriven} {
 					if fits {
 						r.Check(err)
