@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"strings"
 
+	"weida/broker/control"
 	"weida/broker/internal/httpapi"
 	"weida/broker/wire"
 	"weida/internal/admin/status"
@@ -17,7 +18,7 @@ func (s *queueRoutes) closeConnectionRoute() httpapi.Route {
 	return httpapi.JSON(s.closeConnection, httpapi.Route{
 		Method: "POST", Path: "/v1/amqp/connections/close",
 		Summary: "close an AMQP connection; its messages return at once, and use no attempt",
-		Params:  []httpapi.Param{paramDryRun}, Body: status.CloseConnectionRequest{},
+		Params:  []httpapi.Param{paramDryRun, paramYes}, Body: status.CloseConnectionRequest{},
 	})
 }
 
@@ -43,13 +44,15 @@ func (s *queueRoutes) closeConnection(c *httpapi.Call) (a status.CloseResponse, 
 		return a, httpapi.Refuse(http.StatusNotFound, wire.NoSuchResource,
 			"the connection from %s has ended, and another one has its name", status.Clip(r.From))
 	}
-	ctx, cancel := s.changes.withTimeout(c)
-	defer cancel()
-	if a, err = s.node.CloseConnection(ctx, connection, r.Reason, dry); err != nil {
-		return a, refusedByLeader(err)
-	}
-	noteClosed(c, &a)
-	return a, nil
+	return s.closeWithConsent(c, dry, control.DeliveryPolicy{}, func(dry bool) (status.CloseResponse, error) {
+		ctx, cancel := s.changes.withTimeout(c)
+		defer cancel()
+		a, err := s.node.CloseConnection(ctx, connection, r.Reason, dry)
+		if err != nil {
+			return a, refusedByLeader(err)
+		}
+		return a, nil
+	})
 }
 
 // findConnection returns the only connection with a name.

@@ -7,8 +7,10 @@ import (
 	"strconv"
 	"time"
 
+	"weida/broker/control"
 	"weida/broker/internal/httpapi"
 	"weida/broker/wire"
+	"weida/internal/admin/harm"
 	"weida/internal/admin/status"
 )
 
@@ -32,7 +34,7 @@ func (s *queueRoutes) leverRoutes() []httpapi.Route {
 		httpapi.JSON(s.closeConsumer, httpapi.Route{
 			Method: "POST", Path: "/v1/queues/{name}/close-consumer", Needs: httpapi.QueueAdmin,
 			Summary: "close a consumer; its messages return at once, and use no attempt",
-			Params:  []httpapi.Param{paramDryRun}, Body: status.CloseConsumerRequest{},
+			Params:  []httpapi.Param{paramDryRun, paramYes}, Body: status.CloseConsumerRequest{},
 		}),
 		s.closeConnectionRoute(),
 	}
@@ -68,18 +70,33 @@ func (s *queueRoutes) closeConsumer(c *httpapi.Call) (a status.CloseResponse, er
 	if c.Note("holder", r.Holder); r.Holder == "" {
 		return a, httpapi.Bad("holder is missing; give a subscription id, a consumer tag or an address")
 	}
-	a, err = changeQueue(s, c, func(ctx context.Context, uid uint64) (status.CloseResponse, error) {
-		return s.node.CloseConsumer(ctx, uid, r, dry)
+	var q control.Queue
+	s.node.ReadState(func(state *control.State) { q, _ = state.Queue(c.Name) })
+	return s.closeWithConsent(c, dry, q.Spec.Delivery, func(dry bool) (status.CloseResponse, error) {
+		return changeQueue(s, c, func(ctx context.Context, uid uint64) (status.CloseResponse, error) {
+			return s.node.CloseConsumer(ctx, uid, r, dry)
+		})
 	})
-	if err == nil {
-		noteClosed(c, &a)
-	}
-	return a, err
 }
 
-func noteClosed(c *httpapi.Call, a *status.CloseResponse) {
-	c.Note("closed", a.Description)
-	c.Note("returned", strconv.FormatUint(a.Returned, 10))
+// closeWithConsent judges a dry run of a close before it makes the real one. policy is as in harm.ReturnOf.
+func (s *queueRoutes) closeWithConsent(c *httpapi.Call, dry bool, policy control.DeliveryPolicy,
+	run func(dry bool) (status.CloseResponse, error),
+) (a status.CloseResponse, err error) {
+	if !dry && !isInProcess(c) {
+		if a, err = run(true); err != nil {
+			return a, err
+		}
+		v, err := s.judge(c, harm.Change{Return: harm.ReturnOf(&a, policy)})
+		if err := cmp.Or(err, requireConsent(c, v.Harms)); err != nil {
+			return a, err
+		}
+	}
+	if a, err = run(dry); err == nil {
+		c.Note("closed", a.Description)
+		c.Note("returned", strconv.FormatUint(a.Returned, 10))
+	}
+	return a, err
 }
 
 // readLever reads the body of a request that closes, removes or moves, and its parameter dryRun.

@@ -69,7 +69,7 @@ type putOptions struct {
 	verb    control.Verb
 	wait    bool
 	timeout time.Duration // of the wait; 0 is none
-	review  *review       // nil for a create
+	review  *review       // nil if the manifests can do no harm
 }
 
 // putFlags adds --expected-version, --wait, --timeout and --dry-run.
@@ -98,7 +98,7 @@ func putAll(cmd *cobra.Command, all []*adminclient.Manifest, o putOptions, asJSO
 		printWarnings(apply.RepeatWarnings(all))
 	}
 	if o.review != nil {
-		if err := o.review.manifests(ctx, a, all, &o.ChangeOptions); err != nil {
+		if err := o.review.manifests(ctx, a, all, o.verb, &o.ChangeOptions); err != nil {
 			return err
 		}
 	}

@@ -2,16 +2,16 @@ package main
 
 import (
 	"fmt"
-	"os"
 	"slices"
 
 	"github.com/spf13/cobra"
 
 	"weida/broker/control"
-	"weida/cmd/weida/internal/terminal"
 	"weida/internal/admin/adminclient"
+	"weida/internal/admin/harm"
 	"weida/internal/admin/status"
 	"weida/internal/admin/wording"
+	"weida/internal/lists"
 )
 
 func newClose() *cobra.Command {
@@ -40,13 +40,6 @@ func newCloseConsumer() *cobra.Command {
 	return closeCommand(cmd, "consumer", func(a *adminclient.Client, args []string, dry bool) (
 		*status.CloseResponse, error,
 	) {
-		if dry { // every run begins with one
-			yes, _ := cmd.Flags().GetBool("yes")      // the flag exists
-			only, _ := cmd.Flags().GetBool("dry-run") // likewise
-			if err := consentTo(judgeReturns(cmd, args[0], false), yes || only, "Close it all the same?"); err != nil {
-				return nil, err
-			}
-		}
 		return a.CloseConsumer(cmd.Context(), args[0], status.CloseConsumerRequest{Holder: args[1], From: *from}, dry)
 	})
 }
@@ -100,24 +93,31 @@ func closeCommand(cmd *cobra.Command, what string,
 	send func(a *adminclient.Client, args []string, dry bool) (*status.CloseResponse, error),
 ) *cobra.Command {
 	dry := cmd.Flags().Bool("dry-run", false, "show what would be closed and deleted, and change nothing")
-	yes := cmd.Flags().Bool("yes", false, "do not ask if temporary queues are deleted, or messages may be dropped")
+	yes := yesFlag(cmd)
 	return runWithAdmin(cmd, func(a *adminclient.Client, args []string, asJSON bool) error {
 		r, err := send(a, args, true)
 		if err != nil {
 			return explainOldNode(err, "to close a "+what)
 		}
-		for _, name := range r.TemporaryQueues {
-			fmt.Fprintf(os.Stderr, "queue/%s is temporary, and goes with this %s; so do its messages\n",
-				wording.Visible(name), what)
-		}
-		warned := r.UnreachedQueues
-		warnUnreached(warned, nil)
-		if !*dry {
-			if err := terminal.Confirm(*yes || len(r.TemporaryQueues)+len(warned) == 0, "Close the "+what+"?"); err != nil {
+		var policy control.DeliveryPolicy
+		if what == "consumer" {
+			q, err := a.Queue(cmd.Context(), args[0])
+			if err != nil {
 				return err
 			}
+			policy = q.Spec.Delivery
+		}
+		v := harm.Judge(harm.Change{Return: harm.ReturnOf(r, policy)}, harm.Facts{})
+		if err := consentTo(v, *yes || *dry, "Close the "+what+"?"); err != nil {
+			return err
+		}
+		if *yes || len(v.Harms) > 0 {
+			cmd.SetContext(adminclient.WithConsent(cmd.Context()))
+		}
+		if warned := r.UnreachedQueues; !*dry {
 			if r, err = send(a, args, false); err == nil {
-				warnUnreached(r.UnreachedQueues, warned)
+				later := lists.Filter(r.UnreachedQueues, func(q string) bool { return !slices.Contains(warned, q) })
+				printWarnings(harm.Judge(harm.Change{Return: &harm.Return{Unreached: later}}, harm.Facts{}).Sentences())
 			}
 		}
 		return printResult(r, err, asJSON, func(r *status.CloseResponse) error {
@@ -130,14 +130,4 @@ func closeCommand(cmd *cobra.Command, what string,
 			return nil
 		})
 	})
-}
-
-// warnUnreached prints a line for each queue that is not among those warned of.
-func warnUnreached(queues, warned []string) {
-	for _, name := range queues {
-		if !slices.Contains(warned, name) {
-			fmt.Fprintf(os.Stderr, "queue/%s does not answer; its maximum length may drop the messages that return later\n",
-				wording.Visible(name))
-		}
-	}
 }

@@ -20,7 +20,8 @@ const (
 
 // commandEffects says of every command why it cannot destroy or weaken anything unasked.
 var commandEffects = map[string]string{
-	"apply": asks, "apply-defaults": asks, "delete": asks, "unbind": asks, "purge": asks, "remove": asks, "move": asks,
+	"apply": asks, "create": asks,
+	"apply-defaults": asks, "delete": asks, "unbind": asks, "purge": asks, "remove": asks, "move": asks,
 	"redrive": asks, "replay": asks, "restore": asks, "unsubscribe": asks, "close consumer": asks,
 	"close connection": asks, "client revoke": asks, "quorum recover": asks, "dev": asks,
 
@@ -35,7 +36,7 @@ var commandEffects = map[string]string{
 	"log dump": onlyReads, "doctor": onlyReads, "doctor bundle": onlyReads, "explain": onlyReads,
 	"version": onlyReads,
 
-	"init": onlyAdds, "create": onlyAdds, "create quota": onlyAdds, "bind": onlyAdds, "pub": onlyAdds,
+	"init": onlyAdds, "create quota": onlyAdds, "bind": onlyAdds, "pub": onlyAdds,
 	"node add": onlyAdds, "client add": onlyAdds, "client token add": onlyAdds, "client https": onlyAdds,
 	"key new": onlyAdds, "tls init": onlyAdds,
 

@@ -36,13 +36,17 @@ func newCreate() *cobra.Command {
 	cmd.AddCommand(newCreateQuota())
 	var f createFlags
 	f.add(cmd)
-	o := putFlags(cmd, control.Create)
+	o, r := putFlags(cmd, control.Create), review{yes: yesFlag(cmd)}
 	return runWithOutput(cmd, func(args []string, asJSON bool) error {
 		all, err := f.manifests(cmd, args)
 		if err != nil {
 			return err
 		}
-		return putAll(cmd, all, o(), asJSON)
+		options := o()
+		if len(f.files) > 0 { // a new queue or exchange harms nothing
+			options.review = &r
+		}
+		return putAll(cmd, all, options, asJSON)
 	})
 }
 

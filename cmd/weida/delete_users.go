@@ -34,7 +34,7 @@ func (d *userDeletion) run(cmd *cobra.Command, args []string) (err error) {
 		return err
 	}
 	if d.kind == subscriptionUsers {
-		v := judgeReturns(cmd, args[0], true, d.chosen(cmd, args)...)
+		v := judgeReturns(cmd, args[0], d.chosen(cmd, args)...)
 		if err := consentTo(v, d.yes || d.dry, "Delete all the same?"); err != nil {
 			return err
 		}
@@ -65,14 +65,14 @@ func (d *userDeletion) run(cmd *cobra.Command, args []string) (err error) {
 	return wording.Distinct(unknown...)
 }
 
-// chosen returns the ids that the command would delete. It is never empty, because judgeReturns takes that for all.
+// chosen returns the ids that the command would delete.
 func (d *userDeletion) chosen(cmd *cobra.Command, args []string) []string {
 	if len(args) > 1 {
 		return args[1:]
 	}
 	o := adminclient.EndOptions{Idle: d.idle, DryRun: true}
 	idle, _ := d.api.EndUsers(cmd.Context(), args[0], d.kind.plural, o) // the deletion reports the error
-	return append(idle, "")
+	return idle
 }
 
 func (d *userDeletion) check(cmd *cobra.Command, args []string) error {

@@ -68,7 +68,7 @@ func TestEveryFlagOfCreateReachesItsSpec(t *testing.T) {
 }
 
 // untriedFlags have an effect only after a failure, or with a live AMQP client.
-var untriedFlags = []string{"backup allow-stale", "quorum recover survey", "close connection yes"}
+var untriedFlags = []string{"backup allow-stale", "quorum recover survey"}
 
 // Nothing else notices a flag that is parsed and never read. Commands that share a flag's definition share its test.
 func TestEveryFlagIsTried(t *testing.T) {

@@ -15,9 +15,8 @@ import (
 // returnsTimeout bounds the requests of judgeReturns. A client that may unsubscribe need not have the admin API.
 const returnsTimeout = 2 * time.Second
 
-// judgeReturns says how a queue's policy can drop the messages that return from a consumer. usesAttempt says that their
-// delivery counts as failed. With ids, only the messages of those subscriptions return.
-func judgeReturns(cmd *cobra.Command, queue string, usesAttempt bool, ids ...string) (none harm.Verdict) {
+// judgeReturns says how a queue's policy can drop the messages that return from some subscriptions.
+func judgeReturns(cmd *cobra.Command, queue string, ids ...string) (none harm.Verdict) {
 	ctx, cancel := context.WithTimeout(cmd.Context(), returnsTimeout)
 	defer cancel()
 	a, err := adminOf(cmd)
@@ -28,11 +27,9 @@ func judgeReturns(cmd *cobra.Command, queue string, usesAttempt bool, ids ...str
 	if err != nil || q.Live == nil || q.Live.Unsettled == 0 {
 		return none
 	}
-	r := &harm.Return{Policy: q.Spec.Delivery, Count: q.Live.Unsettled, UsesAttempt: usesAttempt}
-	if len(ids) > 0 {
-		if users, err := a.Users(ctx, queue, status.Subscriptions); err == nil {
-			r.Count = unsettledOf(users, ids)
-		}
+	r := &harm.Return{Policy: q.Spec.Delivery, Count: q.Live.Unsettled, UsesAttempt: true}
+	if users, err := a.Users(ctx, queue, status.Subscriptions); err == nil {
+		r.Count = unsettledOf(users, ids)
 	}
 	return harm.Judge(harm.Change{Return: r}, harm.Facts{})
 }

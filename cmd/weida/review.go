@@ -39,7 +39,7 @@ func (r *review) addFlags(cmd *cobra.Command) {
 
 // manifests marks the manifests whose harms the user accepts, and fails unless that is all which have some.
 func (r *review) manifests(ctx context.Context, a *adminclient.Client, all []*adminclient.Manifest,
-	o *adminclient.ChangeOptions,
+	verb control.Verb, o *adminclient.ChangeOptions,
 ) error {
 	o.TakeOver, o.Stop = r.takeOver, r.stop
 	if *r.yes || o.DryRun {
@@ -48,7 +48,11 @@ func (r *review) manifests(ctx context.Context, a *adminclient.Client, all []*ad
 		}
 		return nil
 	}
-	found, _ := apply.Review(ctx, a, all, *o) // the apply reports the error, and the node refuses what lacks consent
+	asked := *o
+	if verb == control.Create {
+		asked.Expected = new(uint64)
+	}
+	found, _ := apply.Review(ctx, a, all, asked) // the apply reports the error, and the node refuses what lacks consent
 	var lines []string
 	var stops, others bool
 	for _, f := range found {

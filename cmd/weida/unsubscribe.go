@@ -49,7 +49,7 @@ func manageCommand(cmd *cobra.Command, what, result string,
 			return err
 		}
 		if what == "subscription" {
-			if err := consentTo(judgeReturns(cmd, args[0], true, args[1]), *yes, "Unsubscribe all the same?"); err != nil {
+			if err := consentTo(judgeReturns(cmd, args[0], args[1]), *yes, "Unsubscribe all the same?"); err != nil {
 				return err
 			}
 		}

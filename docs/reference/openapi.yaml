@@ -2863,6 +2863,11 @@ paths:
         description: 1 returns what would happen, and changes nothing
         schema:
           type: string
+      - name: "yes"
+        in: query
+        description: 1 makes the change although it destroys or weakens something
+        schema:
+          type: string
       - name: X-Weida
         in: header
         required: true
@@ -2895,6 +2900,11 @@ paths:
       - name: dryRun
         in: query
         description: 1 returns what would happen, and changes nothing
+        schema:
+          type: string
+      - name: "yes"
+        in: query
+        description: 1 makes the change although it destroys or weakens something
         schema:
           type: string
       - name: X-Weida

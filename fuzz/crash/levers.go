@@ -122,9 +122,11 @@ func (l *leverLoad) closeHolders(ctx context.Context, api *adminclient.Client, r
 	}
 	for _, h := range b.Holders {
 		if h.From != "" && rng.IntN(2) == 0 {
-			_, err = api.CloseConnection(ctx, status.CloseConnectionRequest{Name: h.From}, false)
+			_, err = api.CloseConnection(adminclient.WithConsent(ctx),
+				status.CloseConnectionRequest{Name: h.From}, false)
 		} else {
-			_, err = api.CloseConsumer(ctx, leverQueue, status.CloseConsumerRequest{Holder: h.Subscription}, false)
+			_, err = api.CloseConsumer(adminclient.WithConsent(ctx),
+				leverQueue, status.CloseConsumerRequest{Holder: h.Subscription}, false)
 		}
 		if err == nil {
 			l.closes.Add(1)

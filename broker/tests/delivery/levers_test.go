@@ -220,7 +220,7 @@ func TestRemoveAndMove(t *testing.T) {
 		publishTo(r, "q", client.Message{Bytes: []byte("later"), Delay: time.Hour, Priority: 3, Headers: forged})
 		held := receive(r, "q", time.Second)[0]
 		take := func(to string, x status.Selection, dry bool) (*status.SelectionResponse, error) {
-			return r.API.TakeSelection(r.Ctx, "q", to, x, dry)
+			return r.API.TakeSelection(adminclient.WithConsent(r.Ctx), "q", to, x, dry)
 		}
 		for _, c := range []struct {
 			to   string

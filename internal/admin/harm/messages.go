@@ -28,10 +28,24 @@ func (j *judge) transfer(t *Transfer) {
 type Return struct {
 	Policy      control.DeliveryPolicy
 	Count       uint64
-	UsesAttempt bool // their deliveries count as failed
+	UsesAttempt bool // their deliveries count as failed; otherwise a maximum length spares them too
+	// Temporary and Unreached are as in status.CloseResponse.
+	Temporary, Unreached []string
+}
+
+// ReturnOf returns the close that a dry run has described. policy is that of a consumer's queue, or zero.
+func ReturnOf(dry *status.CloseResponse, policy control.DeliveryPolicy) *Return {
+	return &Return{Policy: policy, Count: dry.Returned, Temporary: dry.TemporaryQueues, Unreached: dry.UnreachedQueues}
 }
 
 func (j *judge) returns(r *Return) {
+	for _, name := range r.Temporary {
+		j.harm(status.HarmMessages, "queue/%s is temporary, and is deleted with its messages", name)
+	}
+	for _, name := range r.Unreached {
+		j.harm(status.HarmMessages, "queue/%s does not answer; its maximum length may drop the messages that return later",
+			name)
+	}
 	p := &r.Policy
 	var limits []string
 	if r.UsesAttempt && p.MaxAttempts != 0 {
@@ -40,7 +54,7 @@ func (j *judge) returns(r *Return) {
 	if p.TTL != 0 || p.TTLZero {
 		limits = append(limits, "ttl")
 	}
-	if p.HasMaxLength() && !p.RejectPublish && !p.RejectPublishDLX {
+	if r.UsesAttempt && p.HasMaxLength() && !p.RejectPublish && !p.RejectPublishDLX {
 		limits = append(limits, "maximum length")
 	}
 	const text = "this returns up to %s; messages that are then beyond the queue's %s %s"

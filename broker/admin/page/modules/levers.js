@@ -97,9 +97,10 @@ async function askToClose(noun, path, wanted, found, inputs) {
     ],
     submit: "Close the " + noun,
     destroys: true,
-    async action() {
+    async action(dialog) {
+      const query = dry.temporaryQueues.length > 0 || dry.unreachedQueues ? { yes: 1 } : dialog.consent;
       /** @type {CloseResponse} */
-      const { returned, unreachedQueues } = await request("POST", path, { body: stringify(found(dry.name)) });
+      const { returned, unreachedQueues } = await request("POST", path, { query, body: stringify(found(dry.name)) });
       const outcome = unreachedQueues
         ? unreachedWarning(unreachedQueues)
         : `${format.counted(returned, "message")} returned.`;

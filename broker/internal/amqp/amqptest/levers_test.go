@@ -204,7 +204,8 @@ func TestCloseConnectionNamesUnreachedQueues(t *testing.T) {
 		}
 		r.Stop(leader)
 		for _, dry := range []bool{true, false} {
-			closed, err := r.Admin(other).CloseConnection(r.Ctx, status.CloseConnectionRequest{Name: "hung"}, dry)
+			closed, err := r.Admin(other).CloseConnection(adminclient.WithConsent(r.Ctx),
+				status.CloseConnectionRequest{Name: "hung"}, dry)
 			if r.Check(err); !slices.Equal(closed.UnreachedQueues, []string{"away"}) {
 				t.Errorf("the close gave %+v", closed)
 			}
@@ -227,8 +228,11 @@ func TestCloseConnection(t *testing.T) {
 		other := r.channel(r.connect(2))
 		r.subscribe(other, "shared")
 		request := status.CloseConnectionRequest{Name: "hung", Reason: "it hangs"}
+		if _, err := a.CloseConnection(r.Ctx, request, false); len(adminclient.HarmsOf(err)) != 2 {
+			t.Fatalf("without the consent to delete its temporary queues, the close gets %v", err)
+		}
 		for _, dry := range []bool{true, false} {
-			closed, err := a.CloseConnection(r.Ctx, request, dry)
+			closed, err := a.CloseConnection(adminclient.WithConsent(r.Ctx), request, dry)
 			if r.Check(err); closed.Returned != 3 || !slices.Equal(closed.TemporaryQueues, []string{"auto", "private"}) {
 				t.Errorf("the close gave %+v", closed)
 			}

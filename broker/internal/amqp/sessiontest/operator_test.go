@@ -61,7 +61,8 @@ func (s *session) forceCloseConnection() {
 	c := d.ch.conn
 	s.expectForcedEnd(c)
 	s.operate("close "+c.name, func(a *adminclient.Client) error {
-		return errorOf(a.CloseConnection(s.Ctx, status.CloseConnectionRequest{Name: c.name}, false))
+		return errorOf(a.CloseConnection(adminclient.WithConsent(s.Ctx),
+			status.CloseConnectionRequest{Name: c.name}, false))
 	})
 	s.await("the end of "+c.name, func() bool { return c.ended })
 }
@@ -76,7 +77,8 @@ func (s *session) forceCloseConsumer() {
 	k.ch.round.uncertain = true
 	k.ch.round.mayFail = true
 	s.operate("close "+k.tag, func(a *adminclient.Client) error {
-		return errorOf(a.CloseConsumer(s.Ctx, k.queue.name, status.CloseConsumerRequest{Holder: k.tag}, false))
+		return errorOf(a.CloseConsumer(adminclient.WithConsent(s.Ctx),
+			k.queue.name, status.CloseConsumerRequest{Holder: k.tag}, false))
 	})
 	s.await("the end of "+k.tag, func() bool { return !k.running() })
 	s.close(k.ch)

@@ -229,6 +229,7 @@ func (s *clientSetup) registerNewKey(ctx context.Context, version uint64, spec *
 	m, put := adminclient.NewManifest(control.KindClient, s.folder.client, spec), s.api.Apply
 	if m.Version = version; version == 0 {
 		put = s.api.Create
+		ctx = adminclient.WithConsent(ctx) // its secrets are new, and the user has named it, even if that name was revoked
 	}
 	_, err = put(ctx, m, adminclient.ChangeOptions{})
 	switch {
