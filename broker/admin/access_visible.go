@@ -38,6 +38,9 @@ func maySee(who access.Principal, c Change) bool {
 		return maySeeQuota(who, q.Spec)
 	}
 	q, isQueue := c.Object.(*control.Queue)
+	if isQueue && q.Spec.Delays {
+		return false
+	}
 	return who.SeesStatus() || isQueue && httpapi.MaySee(who, q.Metadata.Name)
 }
 

@@ -223,6 +223,10 @@ func eachOf(n fullNode) func(emit) {
 		reg := n.Registry()
 		for i := range reg.Queues {
 			q := &reg.Queues[i]
+			if q.Spec.Delays {
+				emitDelays(e, n, q)
+				continue
+			}
 			e.put("weida_queue_phase", 1, q.Metadata.Name, string(q.Status.Phase))
 			if l, ok := n.Live(q.Metadata.UID); ok {
 				emitQueue(e, q, l)
@@ -231,6 +235,16 @@ func eachOf(n fullNode) func(emit) {
 				}
 			}
 		}
+	}
+}
+
+// emitDelays emits the metrics of the queue of a delayed exchange.
+func emitDelays(e emit, n fullNode, q *control.Queue) {
+	if l, ok := n.Live(q.Metadata.UID); ok {
+		name := q.Spec.Delivery.DeadLetterExchange
+		e.count("weida_exchange_messages", l.Delayed, name, "delayed")
+		e.count("weida_exchange_messages", l.Dead, name, "due")
+		e.count("weida_exchange_unroutable_total", l.Dropped, name)
 	}
 }
 

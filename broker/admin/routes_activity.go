@@ -28,7 +28,7 @@ func (s *overviewRoutes) activity(c *httpapi.Call) (status.Activity, error) {
 	}
 	q := status.ActivityQuery{All: who.SeesStatus()}
 	if !q.All {
-		for _, queue := range visible(who, s.node.Registry()).Queues {
+		for _, queue := range withoutDelayQueues(visible(who, s.node.Registry()).Queues) {
 			q.Queues = append(q.Queues, queue.Metadata.UID)
 		}
 	}

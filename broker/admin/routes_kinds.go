@@ -35,12 +35,12 @@ var (
 		func(r *Registry) []control.Node { return r.Nodes },
 		func(n *control.Node) *control.Metadata { return &n.Metadata },
 		func(p *status.Presenter, n *control.Node, _ answerOf) *Member { return p.Member(*n) })
-	exchanges = newKind[control.ExchangeSpec](control.KindExchange,
+	exchanges = withDelayQueues(newKind[control.ExchangeSpec](control.KindExchange,
 		func(r *Registry) []control.Exchange { return r.Exchanges },
 		func(e *control.Exchange) *control.Metadata { return &e.Metadata },
 		func(_ *status.Presenter, e *control.Exchange, how answerOf) *status.Exchange {
 			return &status.Exchange{Exchange: *e, Changed: how.changed, DryRun: how.dry, Warnings: how.warnings}
-		})
+		}))
 	queueDefaults = newKind[control.QueueDefaultsSpec](control.KindQueueDefaults,
 		func(r *Registry) []control.QueueDefaults { return r.QueueDefaults },
 		func(d *control.QueueDefaults) *control.Metadata { return &d.Metadata },

@@ -99,8 +99,8 @@ func TestQueueFormHasEveryField(t *testing.T) {
 	check = func(prefix string, spec reflect.Type) {
 		for f := range spec.Fields() {
 			name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
-			if f.Type == reflect.TypeFor[control.Exclusive]() {
-				continue // it names a connection, and cannot be changed
+			if f.Type == reflect.TypeFor[control.Exclusive]() || f.Name == "Delays" {
+				continue // only the cluster sets them
 			}
 			if f.Type.Kind() == reflect.Struct {
 				check(prefix+name+".", f.Type)

@@ -110,7 +110,7 @@ func (s *queueRoutes) findTargets(c *httpapi.Call, r *Redrive) error {
 	}
 	for i := range reg.Queues {
 		switch q := &reg.Queues[i]; {
-		case q.Spec.Delivery.DeadLetterQueue != c.Name && q.Spec.Delivery.DeadLetterExchange == "":
+		case q.Spec.Delays, q.Spec.Delivery.DeadLetterQueue != c.Name && q.Spec.Delivery.DeadLetterExchange == "":
 		case who.May(access.Publish, q.Metadata.Name):
 			r.Allowed = append(r.Allowed, q.Metadata.UID)
 		default:

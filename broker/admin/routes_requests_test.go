@@ -212,7 +212,7 @@ func TestEveryFieldIsRead(t *testing.T) {
 		DrainDeadline: control.Duration(90 * time.Second), Compression: control.CompressionZstd,
 		Deduplication: control.Deduplication{Keys: 9, Window: 10}, VirtualHost: "/", OmitDeliveryCount: true,
 		DeleteOnCancel: true, Stream: true, Restoring: true, History: control.HistoryLimits{Age: 15, Bytes: 16},
-		IgnoredArguments: "team=billing", AcceptedArguments: "x-expires=9", PriorityLevels: 14,
+		IgnoredArguments: "team=billing", AcceptedArguments: "x-expires=9", PriorityLevels: 14, Delays: true,
 		DeclaredArguments: `{"durable":true}`, Policies: `{"policy":"short"}`,
 		Lifetime: control.Lifetime{
 			AutoDelete: true, Expires: 11, Exclusive: control.Exclusive{Node: "a", Incarnation: 12, Connection: 13},

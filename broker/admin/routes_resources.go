@@ -76,6 +76,7 @@ func (s *resourceRoutes) routesOf(k *kind) []httpapi.Route {
 	toList, toRead, toChange := httpapi.ClusterViewer, httpapi.ClusterViewer, httpapi.ClusterAdmin
 	if k.Kind == control.KindQueue {
 		toList, toRead, toChange = httpapi.AnyKey, httpapi.QueueUser, httpapi.QueueAdmin
+		paramsList = append(paramsList, paramDelays)
 		paramsApply = append(paramsApply, paramCutHistory, paramDefaults, paramKeep, paramFallbackReplicas)
 		paramsCreate = append(paramsCreate, paramDefaults, paramKeep, paramFallbackReplicas, paramRestoredDefaults)
 	}
@@ -169,7 +170,15 @@ func (s *resourceRoutes) all(w http.ResponseWriter, c *httpapi.Call, k *kind) er
 	if err != nil {
 		return err
 	}
-	reg := visible(who, s.node.Registry())
+	whole := s.node.Registry()
+	reg := visible(who, whole)
+	if delays, err := c.Flag(paramDelays.Name); err != nil {
+		return err
+	} else if k == exchanges {
+		reg.Queues = whole.Queues
+	} else if !delays {
+		reg.Queues = withoutDelayQueues(reg.Queues)
+	}
 	q := c.Query
 	from, to := 0, k.count(&reg)
 	if after, ok := q["after"]; ok {
@@ -192,6 +201,8 @@ func (s *resourceRoutes) all(w http.ResponseWriter, c *httpapi.Call, k *kind) er
 	seen := s.localPresenter()
 	if local, err := c.Flag(paramLocal.Name); err != nil {
 		return err
+	} else if !local && k == exchanges {
+		seen = s.exchangePresenter(c.Context(), reg, reg.Exchanges[from:to])
 	} else if !local && !k.Rule {
 		seen = s.presenter(c.Context(), reg)
 	}
@@ -230,6 +241,8 @@ func (s *resourceRoutes) one(w http.ResponseWriter, c *httpapi.Call, k *kind) er
 	}
 	var seen *status.Presenter
 	switch {
+	case k == exchanges:
+		seen = s.exchangePresenter(c.Context(), reg, reg.Exchanges[i:i+1])
 	case k.Rule:
 		seen = s.localPresenter()
 	case k == queues:

@@ -52,6 +52,9 @@ func (s *State) mutateValid(m *Mutation) Result {
 	if err := s.queues.admitSink(m.Name, m.Connector); err != nil {
 		return o.result(false, err)
 	}
+	if err := s.admitDelays(m, o.queue); err != nil {
+		return o.result(false, err)
+	}
 	m, taken, err := s.withDefaults(m)
 	if err != nil {
 		return o.result(false, err)
@@ -89,10 +92,13 @@ func (s *State) mutateValid(m *Mutation) Result {
 
 // mutateExchange changes an exchange. An alternate exchange can close a loop with the dead-letter route of defaults.
 func (s *State) mutateExchange(m *Mutation) Result {
-	if err := s.admitToQuotas(m); err != nil {
+	if err := cmp.Or(s.admitToQuotas(m), s.admitDelayed(m)); err != nil {
 		return Result{Err: err}
 	}
 	res := s.exchanges.mutate(m, &s.clients, &s.history)
+	if res.Removed {
+		s.deleteDelayQueue(m, &res)
+	}
 	if res.Changed && m.Exchange != nil && m.Exchange.AlternateExchange != "" {
 		s.reviewDefaultRoutes(s.queues, &res)
 	}
@@ -117,7 +123,10 @@ func (s *State) admit(m *Mutation, o object) *Error {
 	if m.Kind == KindConnector {
 		return m.admit(o.meta, len(s.connectors), ConnectorsMax)
 	}
-	if err := m.admit(o.meta, len(s.queues), QueuesMax); err != nil || o.meta != nil {
+	if m.Queue != nil && m.Queue.Delays {
+		return m.admit(o.meta, 0, QueuesMax)
+	}
+	if err := m.admit(o.meta, s.queues.countedQueues(), QueuesMax); err != nil || o.meta != nil {
 		return err
 	}
 	return cmp.Or(s.admitToQuotas(m), s.queues.admitTemporary(m, s.ClusterVersion()))

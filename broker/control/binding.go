@@ -232,7 +232,7 @@ func (t *exchangeTable) bindable(target routing.End, queues queueTable) (routing
 		return target, notFound(KindExchange, target.Name)
 	}
 	switch q := queues[target.Name]; {
-	case q == nil:
+	case q == nil || q.Spec.Delays:
 		return target, notFound(KindQueue, target.Name)
 	case q.Metadata.DeletionTimestamp != 0:
 		return target, &Error{

@@ -71,7 +71,7 @@ func commands() []Command {
 	*mutation.Queue = policyNumbers.Without(*mutation.Queue)
 	mutation.Queue.Lifetime, mutation.Queue.VirtualHost, mutation.Queue.OmitDeliveryCount = Lifetime{}, "", false
 	mutation.Queue.IgnoredArguments, mutation.Queue.DeleteOnCancel = "", false
-	mutation.Queue.Restoring = false
+	mutation.Queue.Restoring, mutation.Queue.Delays = false, false
 	mutation.Queue.DeclaredArguments = ""
 	mutation.Queue.Policies = ""
 	mutation.Queue.AcceptedArguments, mutation.Queue.PriorityLevels = "", 0
@@ -105,6 +105,7 @@ func commands() []Command {
 		{Found: &Found{Seeds: filled[Found]().Seeds, At: 1_000_003}},
 		{EndRestore: &EndRestore{AMQPSince: 8}},
 		{CopyNote: &CopyNote{Node: 2, Incarnation: 3, ID: 4, Queues: []uint64{5, 6}, Clear: true}},
+		{Owners: &Owners{Gone: []uint64{5, 6}, Back: []uint64{7}}},
 		{Register: register},
 		{Place: place},
 		{SetPlacement: filled[SetPlacement]()},

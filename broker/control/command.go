@@ -38,6 +38,7 @@ type Command struct {
 	Recover  *Recover  // from an operator
 	Bind     *Bind     // from a user
 	CopyNote *CopyNote // from a node that has copies for exclusive queues
+	Owners   *Owners   // from the leader of the queues
 
 	SetPlacement *SetPlacement // from an operator, and from the control leader at the end of a rebalance
 }
@@ -127,6 +128,8 @@ func (c Command) appendFixed(dst []byte) []byte {
 		return c.EndRestore.append(dst)
 	case c.CopyNote != nil:
 		return c.CopyNote.append(dst)
+	case c.Owners != nil:
+		return c.Owners.append(dst)
 	case c.Found != nil:
 		return c.Found.append(append(dst, numberFound))
 	case c.Register != nil:
@@ -170,7 +173,7 @@ func (c Command) one() {
 		c.EndRestore != nil,
 		c.Mutation != nil, c.Observe != nil, c.Remove != nil, c.Found != nil, c.Register != nil, c.Place != nil,
 		c.Reached != nil, c.Gone != nil, c.Lost != nil, c.Stuck != nil, c.Raise != nil, c.Recover != nil,
-		c.Bind != nil, c.SetPlacement != nil, c.CopyNote != nil,
+		c.Bind != nil, c.SetPlacement != nil, c.CopyNote != nil, c.Owners != nil,
 	} {
 		if set {
 			n++
@@ -268,6 +271,8 @@ func (d *decoder) command(c *Command, n byte) bool {
 		c.EndRestore = d.endRestore()
 	case numberCopyNote:
 		c.CopyNote = d.note()
+	case numberOwners:
+		c.Owners = d.owners()
 	case numberFound:
 		c.Found = d.found()
 	case numberRegister, numberRegisterNonce:

@@ -51,7 +51,7 @@ func (s *State) DeadLetterTargets(uid uint64, m routing.Message) (_ []Queue, why
 	case whyNot != "":
 		return nil, whyNot
 	case p.DeadLetterExchange != "":
-		return s.exchanges.boundTargets(p.DeadLetterExchange, &m, s.queues)
+		return s.boundTargets(p.DeadLetterExchange, &m)
 	case s.queues[p.DeadLetterQueue] == nil:
 		return nil, fmt.Sprintf("the dead-letter queue %q does not exist; %s", p.DeadLetterQueue, createFor(source))
 	}
@@ -89,7 +89,7 @@ func (s *State) targetByKey(source *Queue, key string) (_ []Queue, whyNot string
 	if why != "" {
 		return nil, why
 	}
-	if q := s.queues[name]; q != nil {
+	if q := s.queues[name]; q != nil && !q.Spec.Delays {
 		return []Queue{q.clone()}, ""
 	}
 	return nil, fmt.Sprintf("the routing key %.255q names the queue %q, which does not exist; %s", key, name,
@@ -104,15 +104,21 @@ func createFor(source *Queue) string {
 	return "create it"
 }
 
-func (t *exchangeTable) boundTargets(exchange string, m *routing.Message, queues queueTable,
-) (list []Queue, whyNot string) {
+func (s *State) boundTargets(exchange string, m *routing.Message) (list []Queue, whyNot string) {
+	t := &s.exchanges
 	e := t.byName[exchange]
 	if e == nil {
 		return nil, fmt.Sprintf("the dead-letter exchange %q does not exist; create it, and bind a queue to it", exchange)
 	}
 	targets, err := t.routes.RouteMessage(nil, e.Metadata.UID, m)
 	for _, target := range targets {
-		list = append(list, queues[target.Name].clone())
+		if !target.Holds {
+			list = append(list, s.queues[target.Name].clone())
+		} else if q, ok := s.DelayQueue(target.Name); ok {
+			list = append(list, q)
+		} else {
+			return nil, NoDelayQueue(target.Name)
+		}
 	}
 	where := fmt.Sprintf("the routing key %.255q in the dead-letter exchange %q", m.Key, exchange)
 	switch {

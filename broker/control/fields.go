@@ -48,6 +48,7 @@ var queueFields = specFields[QueueSpec]{
 		func(s *QueueSpec) *string { return &s.DeclaredArguments }),
 	valueField(131, fieldPolicies, feature.Definitions, appendText, (*decoder).text,
 		func(s *QueueSpec) *string { return &s.Policies }),
+	flagField(170, fieldDelays, feature.DelayQueues, func(s *QueueSpec) *bool { return &s.Delays }),
 }
 
 var connectorFields = specFields[ConnectorSpec]{{

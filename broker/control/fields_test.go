@@ -49,6 +49,7 @@ func fieldVersions() map[string]uint32 {
 		`{"delivery":{"deadLetterExchange":"x"}}`: 7, `{"delivery":{"ttl":"400d"}}`: 8, `{"omitDeliveryCount":true}`: 8,
 		`{"virtualHost":"/"}`: 8, `{"ignoredArguments":"x"}`: 8, `{"deleteOnCancel":true}`: 9,
 		`{"restoring":true}`: 10, `{"declaredArguments":"{}"}`: 11, `{"policies":"{}"}`: 11,
+		`{"delays":true}`: 12,
 	}
 	for _, f := range policyfield.All {
 		value := map[policyfield.Kind]string{policyfield.Duration: `"1s"`, policyfield.Switch: "true"}[f.Kind]
@@ -79,7 +80,7 @@ func TestEachPairOfFieldsNeedsTheHigherVersion(t *testing.T) {
 			want := max(versions[a], versions[b])
 			for v := FirstClusterVersion; v <= MaxClusterVersion; v++ {
 				refusals := []*Error{m.CheckVersion(v)}
-				if m.Validate() == nil {
+				if m.Validate() == nil && !m.Queue.Delays { // such a queue has a fixed name and spec
 					refusals = append(refusals, applyEncoded(&State{clusterVersion: v}, Command{Mutation: m}).Err)
 				}
 				for _, err := range refusals {

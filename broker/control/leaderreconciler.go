@@ -42,6 +42,7 @@ func (r *LeaderReconciler) Load(s *State) {
 	r.changes++
 	r.restart(keyCluster)
 	r.restart(keyBalance)
+	r.restart(keyDelays)
 	r.replan()
 	r.load(s)
 }
@@ -66,6 +67,9 @@ func (r *LeaderReconciler) Applied(c Command, res Result) {
 	}
 	if !res.Changed {
 		return
+	}
+	if c.Mutation != nil || c.Raise != nil || res.Node != nil || res.Removed || c.Reached != nil {
+		r.restart(keyDelays)
 	}
 	if c.SetPlacement != nil || c.Raise != nil || res.Node != nil && c.Observe == nil {
 		r.replan()
@@ -109,6 +113,8 @@ func (r *LeaderReconciler) work(t *task, s *State) (outcome, bool) {
 		return r.cluster(t, s), true
 	case keyBalance:
 		return r.balance(s), true
+	case keyDelays:
+		return r.delayQueues(s), true
 	case keyMoves:
 		return r.moves.work(t, s), true
 	}

@@ -12,8 +12,9 @@ import (
 const (
 	// AutoDeleteAfter is how long a queue with Lifetime.AutoDelete may be without a consumer.
 	AutoDeleteAfter = 5 * time.Second
-	// ExclusiveAbsence is how long the node of an exclusive queue may be unreachable.
-	ExclusiveAbsence = 30 * time.Second
+	// ExclusiveAbsence is how long the node of an exclusive queue may be unreachable. A silent node counts as such
+	// after three or four seconds. The queue therefore outlasts a pause of ten seconds, and ends within fifteen.
+	ExclusiveAbsence = 10 * time.Second
 )
 
 // Lifetime says when a queue is deleted without a request, together with its messages. The zero value is never. Any

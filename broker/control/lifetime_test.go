@@ -85,7 +85,7 @@ func TestExclusiveQueueEndsWithItsNode(t *testing.T) {
 			n.die()
 			n.boot()
 		},
-		"unreachable for 30s": func(f *fleet, n *fnode) {
+		"unreachable for 10s": func(f *fleet, n *fnode) {
 			for range 2 { // an absence that has ended does not count
 				n.up = false
 				f.pass(ExclusiveAbsence - 2*time.Second)

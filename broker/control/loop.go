@@ -16,6 +16,7 @@ const (
 	keyCluster                         // the members of the control group
 	keyBalance                         // the balance of leaderships
 	keyMoves                           // repairs, drains and rebalances
+	keyDelays                          // the queues of delayed exchanges
 )
 
 // loop is the work queue of both reconcilers. It tracks only resources with outstanding work, so the cost of a step
@@ -123,12 +124,22 @@ func (r *loop) applied(c Command, res Result) {
 	r.noteDeletion(c, res)
 }
 
+// proposalKey identifies a command apart from the placement that State.Prepare adds on its way.
+func proposalKey(c Command) string {
+	if c.Mutation != nil {
+		unplaced := *c.Mutation
+		unplaced.Want = nil
+		c.Mutation = &unplaced
+	}
+	return string(c.Append(nil))
+}
+
 // resolve ends the wait for a proposal and returns its task, or nil if another node or incarnation proposed it.
 func (r *loop) resolve(c Command, failed bool) *task {
 	if len(r.proposals) == 0 {
 		return nil
 	}
-	key := string(c.Append(nil))
+	key := proposalKey(c)
 	t := r.proposals[key]
 	if t == nil {
 		return nil
@@ -140,7 +151,7 @@ func (r *loop) resolve(c Command, failed bool) *task {
 		return r.enqueue(t.uid)
 	}
 	t.drops = 0
-	if c.Mutation != nil && r.o.Expired != nil {
+	if c.Mutation != nil && c.Mutation.Verb == Delete && r.o.Expired != nil {
 		r.o.Expired(c.Mutation.Name, t.last.why)
 	}
 	if c.Observe != nil && c.Observe.Kind != KindCluster {
@@ -324,7 +335,7 @@ func (r *loop) submit(t *task, c Command) {
 		r.deferProposal(t)
 		return
 	}
-	key := string(c.Append(nil))
+	key := proposalKey(c)
 	t.proposed, r.proposals[key] = key, t // first, because propose may resolve it before returning
 	if err := r.propose(c); err != nil && t.proposed == key {
 		delete(r.proposals, key)

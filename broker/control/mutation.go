@@ -122,7 +122,7 @@ var unplacedKinds = []kindRules{
 		kind: KindExchange, requires: requirement{"exchanges need", MaintenanceVersion},
 		hasSpec:    func(m *Mutation) bool { return m.Exchange != nil },
 		wrongSpec:  "only an exchange has an exchange's spec",
-		noDrain:    "an exchange holds no messages and is deleted at once, so it takes no drain deadline",
+		noDrain:    "an exchange is deleted at once, so it takes no drain deadline",
 		wrongShape: "a change of an exchange carries an exchange's spec, and its deletion carries none",
 		validate:   func(m *Mutation, _ refuseField) *Error { return ValidateExchange(m.Name, *m.Exchange) },
 		mutate:     (*State).mutateExchange,

@@ -61,8 +61,9 @@ func (s QuotaSpec) Limits() QuotaAmounts {
 }
 
 // Covers reports whether the quota applies to the queue or exchange of a name. The nodes' own queues for replies
-// belong to no quota.
+// belong to no quota, and the queue of a delayed exchange to those of the exchange.
 func (s QuotaSpec) Covers(name string) bool {
+	name = strings.TrimPrefix(name, routing.DelayQueuePrefix)
 	return Covers([]string{s.Match}, name) && !routing.IsReplyQueue(name)
 }
 

@@ -20,7 +20,8 @@ func (s *State) QuotaCounts(spec QuotaSpec) QuotaAmounts { return s.countsWithou
 // countsWithout is QuotaCounts without the exclusive queues of some nodes.
 func (s *State) countsWithout(absent []string, spec QuotaSpec) (used QuotaAmounts) {
 	for name, q := range s.queues {
-		if spec.Covers(name) && !q.isDiscarded() && !slices.Contains(absent, q.Spec.Lifetime.Exclusive.Node) {
+		counts := !q.Spec.Delays && !q.isDiscarded() && !slices.Contains(absent, q.Spec.Lifetime.Exclusive.Node)
+		if counts && spec.Covers(name) {
 			used.Queues++
 			used.Bindings += uint64(s.exchanges.routes.LenTo(q.Metadata.UID))
 		}

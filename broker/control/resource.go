@@ -91,6 +91,9 @@ type QueueSpec struct {
 	// Restoring makes new readers and producers wait. A restore sets it until the queue has its messages and the
 	// positions of its readers. It needs cluster version 10.
 	Restoring bool `json:"restoring,omitzero"`
+	// Delays marks the queue in which a delayed exchange keeps its messages. The cluster creates it. It needs cluster
+	// version 12.
+	Delays bool `json:"delays,omitzero"`
 	// DeclaredArguments is the JSON of the flags and arguments that RabbitMQ's management API reads back. An apply without
 	// it keeps it. It needs cluster version 11.
 	DeclaredArguments string `json:"declaredArguments,omitzero"`

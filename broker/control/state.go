@@ -109,8 +109,13 @@ func (s *State) QueueName(uid uint64) string {
 	return ""
 }
 
-// Queues returns copies of all queues in order of name.
+// Queues is AllQueues without those of delayed exchanges.
 func (s *State) Queues() []Queue {
+	return slices.DeleteFunc(s.AllQueues(), func(q Queue) bool { return q.Spec.Delays })
+}
+
+// AllQueues returns copies of all queues in order of name.
+func (s *State) AllQueues() []Queue {
 	list := make([]Queue, 0, len(s.queues))
 	for _, q := range s.queues {
 		list = append(list, q.clone())
@@ -156,6 +161,8 @@ func (s *State) apply(c Command) Result {
 		return s.endRestore(c.EndRestore)
 	case c.CopyNote != nil:
 		return s.note(c.CopyNote)
+	case c.Owners != nil:
+		return s.setOwners(c.Owners)
 	case c.Found != nil:
 		return s.found(c.Found)
 	case c.Register != nil:

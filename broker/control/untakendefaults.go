@@ -15,6 +15,8 @@ func (s *State) whyNoDefaults(name string, spec *QueueSpec) string {
 	switch {
 	case spec.Stream && s.ClusterVersion() < feature.StreamDefaults:
 		return "a stream takes no defaults"
+	case spec.Delays:
+		return "the queue of a delayed exchange takes no defaults"
 	case spec.IsExclusive():
 		return "an exclusive queue takes no defaults"
 	case spec.Lifetime.AutoDelete:

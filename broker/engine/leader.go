@@ -250,6 +250,7 @@ func (m *Machine) stepDown(t *LeaderTerm, leader raftstore.Leader, term raftstor
 		m.stopGrace = nil
 	}
 	m.leading, m.unusedUntil = false, 0
+	m.ownerless = false
 	m.pacer.reset()
 	m.appended = slices.DeleteFunc(m.appended, func(p *proposal) bool {
 		switch {

@@ -37,17 +37,25 @@ func (q *Queue) graceLifetime() {
 	}
 }
 
-// announceUnused tells the node when the end of the queue's lifetime has got another time.
+// announceUnused tells the node when the end of the queue's lifetime has got another time, or its owner has gone
+// or come.
 func (m *Machine) announceUnused() {
 	var at uint64
 	if m.leading {
 		at, _ = m.q.state.UnusedUntil()
 	}
-	if at != m.unusedUntil && at != 0 && m.q.o.Unused != nil {
+	ownerless := m.leading && m.q.isOwnerless(m.q.state)
+	if ((at != m.unusedUntil && at != 0) || ownerless != m.ownerless) && m.q.o.Unused != nil {
 		m.q.o.Unused(m.q)
 	}
 	m.unusedUntil = at
+	m.ownerless = ownerless
 }
+
+// Ownerless is queue.State.Ownerless, unless a client that polls has taken the place of the last consumer.
+func (q *Queue) Ownerless() bool { return read(q, q.isOwnerless) }
+
+func (q *Queue) isOwnerless(s *queue.State) bool { return s.Ownerless() && !q.polled.Load() }
 
 // UntilUnused returns how long the leader has to wait before it proposes queue.EndUnused. ok is as for
 // queue.State.UnusedUntil.

@@ -33,6 +33,7 @@ type Machine struct {
 	history     historyKeeper
 	watched     timeWatch
 	unusedUntil uint64         // as Options.Unused was last told; 0 for never
+	ownerless   bool           // as Options.Unused was last told
 	loss        *appliedLoss   // nil unless one waits to be logged
 	effects     []queue.Effect // of the command being applied
 }
@@ -150,6 +151,9 @@ func (m *Machine) Apply(t raftstore.Term, i raftstore.Index, items []raftstore.I
 		m.effects = q.state.Apply(c, m.effects[:0])
 		q.stateMu.Unlock()
 		q.proposer.noteLogged(c.ClusterVersion())
+		if c.Kind == queue.Attach || c.Kind == queue.Lease {
+			q.polled.Store(c.Kind == queue.Lease || queue.IsPull(c.Subscription))
+		}
 		if c.OrdersDeaths {
 			q.proposer.ordersDeaths.Store(true)
 		}

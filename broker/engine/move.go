@@ -125,6 +125,8 @@ type Mover struct {
 	redriving bool      // Redrive is running
 	passed    int       // how many dead messages the last plan has examined and left waiting
 	ordered   *orderedRedrives
+	waits     blockedPrefix
+	due       dueRouting
 }
 
 // NewMover returns a Mover for the current LeaderTerm. The caller closes it.
@@ -167,6 +169,7 @@ func (m *Mover) Step(ctx context.Context) (wait time.Duration, idle bool) {
 	var moving, dead bool
 	m.q.Read(func(s *queue.State) { moving, dead = moveDue(s) && s.Moving() != 0, moveDue(s) })
 	m.chooseRules()
+	m.endRest()
 	var failure *moveFailure
 	switch {
 	case moving:
@@ -175,13 +178,12 @@ func (m *Mover) Step(ctx context.Context) (wait time.Duration, idle bool) {
 		var busy bool
 		if busy, failure = m.stepDeadLetters(ctx); !busy {
 			m.recovered()
-			wait = m.blocked.idle(unfitCheckEvery) + time.Duration(m.passed)*waitPerPassed
-			m.retryUnfit(wait)
-			return wait, false
+			return m.rest(), false
 		}
 	default:
 		*m.unfit = unfitSet{}
 		clear(m.pasts.byOffset)
+		m.waits = blockedPrefix{}
 		m.recovered()
 		return 0, true
 	}
@@ -190,6 +192,19 @@ func (m *Mover) Step(ctx context.Context) (wait time.Duration, idle bool) {
 	}
 	m.failed(ctx, failure)
 	return m.wait, false
+}
+
+// rest returns how long a Mover waits whose dead messages can all not be moved now.
+func (m *Mover) rest() time.Duration {
+	untilRetry := m.blocked.untilRetry(unfitCheckEvery)
+	wait := untilRetry + time.Duration(m.passed)*waitPerPassed
+	if m.routesDue() {
+		m.due.restingSince = m.q.o.Clock.Now()
+	} else {
+		m.blocked.countIdle(untilRetry)
+		m.retryUnfit(wait)
+	}
+	return wait
 }
 
 func nextMoveWait(last time.Duration) time.Duration {
@@ -222,12 +237,9 @@ func (m *Mover) recovered() {
 	}
 }
 
-// producerOn describes the producer of a move to a target; see queue.MoveStamp for overflow.
-func (m *Mover) producerOn(target *control.Queue, overflow bool) MoveTarget {
-	id := queue.MoverID(uint64(m.q.o.ID))
-	if overflow {
-		id = queue.OverflowMoverID(uint64(m.q.o.ID))
-	}
+// producerOn describes the producer of a move with a stamp.
+func (m *Mover) producerOn(target *control.Queue, stamp *queue.MoveStamp) MoveTarget {
+	id := stamp.Producer(uint64(m.q.o.ID))
 	impatient := m.redriving && m.q.Delivery().KeepsDeadLetters() || m.mayPark(new(m.rate(target)))
 	return MoveTarget{
 		Name: target.Metadata.Name, UID: target.Metadata.UID, Producer: id, Want: m.want(target),

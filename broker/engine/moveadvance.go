@@ -14,6 +14,7 @@ import (
 	"weida/internal/cluster/feature"
 	"weida/internal/protocol/deaths"
 	"weida/internal/protocol/routing"
+	"weida/internal/protocol/schedule"
 )
 
 // advance takes the next step of the move under way.
@@ -43,7 +44,7 @@ func (m *Mover) advance(ctx context.Context) *moveFailure {
 // leave ends a move to a queue that gets no more dead letters. The messages that it has stored are confirmed there, and
 // the others are taken back. No earlier mover can store one of those any more, because the open producer has fenced it.
 func (m *Mover) leave(ctx context.Context, move *queue.Move, target *control.Queue) *moveFailure {
-	if f := m.open(ctx, m.producerOn(target, move.Stamp.Overflow)); f != nil {
+	if f := m.open(ctx, m.producerOn(target, &move.Stamp)); f != nil {
 		return f
 	}
 	next := m.stream.Next()
@@ -56,7 +57,7 @@ func (m *Mover) leave(ctx context.Context, move *queue.Move, target *control.Que
 
 // transfer publishes the first messages of a move, and ends it for those that the target confirms.
 func (m *Mover) transfer(ctx context.Context, move *queue.Move, target *control.Queue) *moveFailure {
-	if f := m.open(ctx, m.producerOn(target, move.Stamp.Overflow)); f != nil {
+	if f := m.open(ctx, m.producerOn(target, &move.Stamp)); f != nil {
 		return f
 	}
 	if !m.committed { // the next step reads the move again
@@ -119,31 +120,14 @@ func (m *Mover) publish(ctx context.Context, move *queue.Move) (confirmed uint64
 			f = unreadable(msg.Offset, err)
 			break
 		}
-		if !move.Redrive && routing.IsReplyQueue(m.target.Name) {
-			headers = withRequester(headers, &move.Stamp)
-		}
 		body := &movedBody{ReadCloser: payload}
-		_, ttl := msg.Remaining(now) // a dead message has none
 		bodies = append(bodies, body)
-		returns := move.Stamp.MarksReturns && headers.Get(wire.HeaderOriginQueue) == m.target.Name
-		if move.Selected {
-			headers = selectedHeaders(&msg.Message, headers, m.target.Name)
-		} else {
-			headers = movedHeaders(m.q.o.Name, &msg.Message, headers, &move.Stamp)
-		}
-		if returns {
-			headers = deaths.WithReturn(headers, m.target.Name)
-		}
-		delay := duration(ownDelay(&msg.Message, now))
-		if move.Stamp.Delays {
-			headers, delay = delayDeadLetter(headers)
-		} else {
-			headers, delay = movedSchedule(move, &msg.Message, headers, delay)
-		}
-		m.stream.Send(ctx, MoveMessage{
-			Seq: msg.TargetSeq, Low: move.Seq, Headers: headers, Delay: delay,
-			TTL: duration(min(ttl, feature.LongTimeMaxMS)), Length: int64(payloadLength(&msg.Message)), Body: body,
-		})
+		moved := m.describe(move, &msg.Message, headers, now)
+		moved.Seq = msg.TargetSeq
+		moved.Low = move.Seq
+		moved.Length = int64(payloadLength(&msg.Message))
+		moved.Body = body
+		m.stream.Send(ctx, moved)
 	}
 	results := m.stream.Flush(ctx)
 	for _, body := range bodies {
@@ -158,6 +142,37 @@ func (m *Mover) publish(ctx context.Context, move *queue.Move) (confirmed uint64
 		confirmed++
 	}
 	return confirmed, f
+}
+
+// describe returns the headers and the times with which a message of a move reaches its target, at a queue time.
+func (m *Mover) describe(move *queue.Move, msg *queue.Message, headers wire.Headers, now uint64) (moved MoveMessage) {
+	if move.Stamp.Due {
+		moved.Headers, moved.TTL = schedule.Release(headers)
+		return moved
+	}
+	if !move.Redrive && routing.IsReplyQueue(m.target.Name) {
+		headers = withRequester(headers, &move.Stamp)
+	}
+	returns := move.Stamp.MarksReturns && headers.Get(wire.HeaderOriginQueue) == m.target.Name
+	if move.Selected {
+		headers = selectedHeaders(msg, headers, m.target.Name)
+	} else {
+		headers = movedHeaders(m.q.o.Name, msg, headers, &move.Stamp)
+	}
+	if returns {
+		headers = deaths.WithReturn(headers, m.target.Name)
+	}
+	if routing.IsDelayQueue(m.target.Name) {
+		headers = headers.With(schedule.HeaderHeld, "") // any publisher can set it
+	}
+	if move.Stamp.Delays {
+		moved.Headers, moved.Delay = delayDeadLetter(headers)
+	} else {
+		moved.Headers, moved.Delay = movedSchedule(move, msg, headers, duration(ownDelay(msg, now)))
+	}
+	_, ttl := msg.Remaining(now) // a dead message has none
+	moved.TTL = duration(min(ttl, feature.LongTimeMaxMS))
+	return moved
 }
 
 // movedBody is a payload that remembers a failed read. The stream reports that only as a message that was not sent.

@@ -2,6 +2,7 @@ package engine
 
 import (
 	"maps"
+	"slices"
 	"time"
 
 	"weida/broker/wire"
@@ -40,6 +41,7 @@ type blockedTargets struct {
 }
 
 type blockedTarget struct {
+	uid     uint64
 	why     *moveFailure
 	since   time.Time     // when the first failed attempt began
 	backoff time.Duration // doubles with each failure
@@ -59,7 +61,7 @@ func (t *blockedTarget) reportable() bool {
 func (b *blockedTargets) add(target *deadLetterTarget, f *moveFailure, began time.Time) *blockedTarget {
 	now, t := b.clock.Now(), b.byUID[target.Metadata.UID]
 	if t == nil {
-		t = &blockedTarget{since: began}
+		t = &blockedTarget{uid: target.Metadata.UID, since: began}
 		b.byUID[target.Metadata.UID] = t
 	}
 	silent := target.optional && b.skips != nil && !f.isRefusal()
@@ -105,8 +107,8 @@ func (b *blockedTargets) obstacle(uid uint64, now time.Time) *moveFailure {
 	return nil
 }
 
-// idle returns how long a Mover with nothing to do waits, which is at most longest. It counts that time as over.
-func (b *blockedTargets) idle(longest time.Duration) time.Duration {
+// untilRetry returns how long a Mover with nothing to do waits, which is at most longest.
+func (b *blockedTargets) untilRetry(longest time.Duration) time.Duration {
 	now, wait := b.clock.Now(), longest
 	maps.DeleteFunc(b.byUID, func(_ uint64, t *blockedTarget) bool { return now.Sub(t.retryAt) > forgetBlockedAfter })
 	for _, t := range b.byUID {
@@ -114,8 +116,38 @@ func (b *blockedTargets) idle(longest time.Duration) time.Duration {
 			wait = min(wait, t.idleLeft)
 		}
 	}
-	for _, t := range b.byUID {
-		t.idleLeft = max(t.idleLeft-wait, 0)
-	}
 	return wait
+}
+
+// countIdle says that the Mover has had nothing to do for a time.
+func (b *blockedTargets) countIdle(d time.Duration) {
+	for _, t := range b.byUID {
+		t.idleLeft = max(t.idleLeft-d, 0)
+	}
+}
+
+// at returns the uids of the targets that have an obstacle at a time.
+func (b *blockedTargets) at(now time.Time) (uids []uint64) {
+	for uid := range b.byUID {
+		if b.obstacle(uid, now) != nil {
+			uids = append(uids, uid)
+		}
+	}
+	return uids
+}
+
+// blockedPrefix describes the first dead messages, as far as all of them wait for blocked targets. A plan leaves them
+// out while that holds, so their number delays no other target. The zero value has no messages.
+type blockedPrefix struct {
+	rank     uint64   // of the last of them; see queue.View.DeathRank
+	messages uint64   // how many they are
+	routes   uint64   // the version of the routes that they were examined by
+	targets  []uint64 // that were blocked then
+	waitsFor uint64   // one of those, for the report
+}
+
+// holds reports whether the messages still wait.
+func (p *blockedPrefix) holds(routes uint64, blocked []uint64) bool {
+	return p.rank != 0 && p.routes == routes &&
+		!slices.ContainsFunc(p.targets, func(uid uint64) bool { return !slices.Contains(blocked, uid) })
 }

@@ -40,6 +40,10 @@ func (m *Mover) stepDeadLetters(ctx context.Context) (busy bool, f *moveFailure)
 		if f == nil {
 			m.q.traffic.Dropped(m.q.o.Clock.Now(), traffic.SubscriberFull, plan.forgone)
 		}
+	case plan.owed != nil:
+		owe := queue.Command{Kind: queue.Owe, Move: &queue.MoveRequest{Offsets: plan.owed}}
+		owe.CopiedTo = new(queue.Offsets(plan.owedTo))
+		_, f = m.commit(ctx, owe)
 	case plan.target != nil:
 		began := m.q.o.Clock.Now()
 		if f = m.beginPlanned(ctx, plan); f != nil && f.ofTarget && ctx.Err() == nil {
@@ -90,7 +94,7 @@ func (m *Mover) beginPlanned(ctx context.Context, plan *deadLetterPlan) *moveFai
 // openAndBegin begins a move only once the target takes a producer. Until then the messages can be purged, and the
 // policy can name another queue.
 func (m *Mover) openAndBegin(ctx context.Context, target *control.Queue, req *queue.MoveRequest) *moveFailure {
-	if f := m.open(ctx, m.producerOn(target, req.Stamp.Overflow)); f != nil {
+	if f := m.open(ctx, m.producerOn(target, &req.Stamp)); f != nil {
 		return f
 	}
 	req.Target = target.Metadata.UID

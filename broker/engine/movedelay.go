@@ -13,10 +13,11 @@ import (
 )
 
 // A dead letter that passes a delayed exchange is delayed like a published message. That changes its headers, so the
-// stamp of its move says so. A dead letter cannot be refused: with an invalid delay, and in a stream, it has none.
+// stamp of its move says so. A dead letter cannot be refused: with an invalid delay it has none.
 
-// markDelayed marks the targets that a message reaches only through a delayed exchange.
-func (r *deadLetterRouter) markDelayed(s *control.State, m routing.Message, targets []deadLetterTarget) {
+// markWays marks the targets that a message reaches through a hash, or only through a delayed exchange that does not
+// hold it. A stream then gets the message at once.
+func (r *deadLetterRouter) markWays(s *control.State, m routing.Message, targets []deadLetterTarget) {
 	routes := control.RoutesOf(s)
 	exchange, exists := routes.Exchange(r.policy.DeadLetterExchange)
 	if !exists {
@@ -24,11 +25,12 @@ func (r *deadLetterRouter) markDelayed(s *control.State, m routing.Message, targ
 	}
 	reached, _ := routes.RouteMessage(nil, exchange, &m) // it has found the targets before
 	for _, to := range reached {
-		if !to.Delayed {
+		if !to.Delayed && !to.Hashed {
 			continue
 		}
 		if i := slices.IndexFunc(targets, func(t deadLetterTarget) bool { return t.Metadata.UID == to.UID }); i >= 0 {
-			targets[i].delayed = !targets[i].Spec.Stream
+			targets[i].delayed = to.Delayed && !r.m.rules.holds && !targets[i].Spec.Stream
+			targets[i].hashed = to.Hashed
 		}
 	}
 }

@@ -39,6 +39,12 @@ func (s sourceStrength) rate(target *control.Queue) deadLetterTarget {
 	if s.replies && target.Spec.IsExclusive() && routing.IsReplyQueue(target.Metadata.Name) {
 		return deadLetterTarget{Queue: *target, sufficient: true, replies: true}
 	}
+	if s.spec.Delays { // any queue takes a publish
+		return deadLetterTarget{Queue: *target, sufficient: true}
+	}
+	if target.Spec.Delays { // it has as many replicas as any queue has by default
+		return deadLetterTarget{Queue: *target, sufficient: true, delayed: true}
+	}
 	optional := target.Spec.IsExclusive() && target.Spec.WeakerThan(*s.spec) != ""
 	enough := target.Spec.Replicas >= s.spec.Replicas && majority(voters(target)) >= majority(s.replicas)
 	return deadLetterTarget{Queue: *target, sufficient: enough && !optional, optional: optional}
@@ -56,7 +62,8 @@ func (m *Mover) want(target *control.Queue) wire.Want {
 	if t.sufficient || m.rules.routes { // otherwise the move would remove a message for a weaker copy
 		replicas = voters(target)
 	}
-	if m.rules.routes && !t.optional && persistence(m.q.spec.Load()) == wire.Flushed {
+	temporary := t.optional || (m.routesDue() && target.Spec.IsExclusive())
+	if m.rules.routes && !temporary && persistence(m.q.spec.Load()) == wire.Flushed {
 		level = wire.Flushed
 	}
 	if replicas > 1 {

@@ -42,7 +42,7 @@ func (m *Mover) overflow(ctx context.Context, target *control.Queue, list []queu
 	if !loop {
 		return 0, nil
 	}
-	if f := m.open(ctx, m.producerOn(target, true)); f != nil {
+	if f := m.open(ctx, m.producerOn(target, &queue.MoveStamp{Overflow: true})); f != nil {
 		return 0, f
 	}
 	messages, bytes, err := m.stream.Room(ctx)

@@ -17,6 +17,8 @@ type messagePast struct {
 	own routedBy
 	// asksForDelay says that a delayed exchange would delay it.
 	asksForDelay bool
+	// trusted says that it is a due message whose origin a mover or an admin has written.
+	trusted bool
 	// expiredIn has the queues in which it has expired or was dropped since a consumer last failed on it, the most
 	// recent first.
 	expiredIn []string
@@ -56,6 +58,10 @@ func (m *Mover) pastOf(msg *queue.Message) (messagePast, *moveFailure) {
 		if stored, _ := m.source.messageAt(msg.Offset); !stored.TrustedOrigin { // a client has published it again
 			past.expiredIn = nil
 		}
+	}
+	if m.routesDue() && headers.Get(wire.HeaderOriginQueue) != "" {
+		stored, _ := m.source.messageAt(msg.Offset)
+		past.trusted = stored.TrustedOrigin
 	}
 	m.pasts.byOffset[msg.Offset] = past
 	return past, nil

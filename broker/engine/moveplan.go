@@ -14,11 +14,14 @@ import (
 // A dead message needs one move for each of its targets. All but the last keep it, and record its copy. It is removed
 // once every target that is not optional has a copy, and one of the copies is sufficient.
 
-// deadLetterPlan is the next thing to do for the dead messages. It has at most one of its first three parts.
+// deadLetterPlan is the next thing to do for the dead messages. It has at most one of its first four parts.
 type deadLetterPlan struct {
 	deleted  uint64   // the uid of a deleted queue whose copies are still recorded
 	finished []uint64 // the offsets of messages that need no further copy
-	forgone  uint64   // the copies that those messages lack; see movequota.go
+	forgone  uint64   // the copies that those messages lack; see moveowed.go
+
+	owed   []uint64 // the offsets of messages that wait for the same targets; see moveowed.go
+	owedTo []uint64 // the uids of those, in rising order
 
 	target     *deadLetterTarget // of a move
 	messages   []queue.Message
@@ -36,6 +39,7 @@ type deadLetterPlanner struct {
 	view       *queue.View
 	sufficient []uint64 // the uids of the queues that have copies, and whose copies are sufficient
 	strangers  []uint64 // see overQuota
+	owedBytes  uint64   // of the queue, with the plan
 	plan       deadLetterPlan
 	now        time.Time // one moment for all messages, so that none overtakes another when a target's pause ends
 
@@ -51,7 +55,8 @@ func (m *Mover) planDeadLetters() *deadLetterPlan {
 	m.forgetPasts()
 	m.passed = 0
 	p := &deadLetterPlanner{m: m, router: m.newRouter(), now: m.q.o.Clock.Now()}
-	p.view, p.current = m.q.view(), m.canCatchUp(p.now)
+	p.view, p.current = p.router.view, m.canCatchUp(p.now)
+	p.owedBytes = p.view.OwedBytes()
 	p.drops = p.current && m.mayDrop()
 	p.plan.stamp, p.strangers = p.router.stamp, p.overQuota()
 	copied := p.view.CopyTargets()
@@ -82,7 +87,7 @@ func (p *deadLetterPlanner) rateCopies(targets []uint64) {
 
 // commonObstacle returns why no message can be moved, if that is clear without a look at each.
 func (p *deadLetterPlanner) commonObstacle() *moveFailure {
-	if !p.router.fixed {
+	if !p.router.fixed || p.owedBytes > 0 {
 		return nil
 	}
 	route := p.router.routeKey(p.router.defaultKey)
@@ -95,90 +100,148 @@ func (p *deadLetterPlanner) commonObstacle() *moveFailure {
 	return route.why
 }
 
+// examinedMax bounds the messages for other targets that a plan passes while it fills a move.
+const examinedMax = 16 * queue.MoveMax
+
 // selectMessages plans for the first message that needs anything, and for the next ones that need the same. A move
 // leaves out no message that its target can take, so each target gets its messages in order.
 func (p *deadLetterPlanner) selectMessages() {
-	plan, active := &p.plan, 0
-	for msg := range p.view.Dead {
+	prefix, inPrefix, examined := p.skipBlocked(), true, 0
+	for msg := range p.view.DeadAfter(prefix.rank) {
 		route := p.router.route(&msg)
-		target, keep, why := p.next(&msg, route)
+		need := p.next(&msg, route)
+		if inPrefix = inPrefix && need.why != nil && need.why.blocked != nil && need.owed == nil; inPrefix {
+			p.extend(&prefix, &msg, need.why.blocked)
+		}
 		switch {
-		case why != nil && route.requesterGone && p.current:
-			plan.unawaited = append(plan.unawaited, msg.Offset)
-		case why != nil && p.isUnroutable(&msg, route):
-			plan.unroutable = append(plan.unroutable, msg.Offset)
-		case why != nil:
-			p.wait(1, why)
+		case need.why != nil && route.requesterGone && p.current:
+			p.plan.unawaited = append(p.plan.unawaited, msg.Offset)
+		case need.why != nil && p.isUnroutable(&msg, route):
+			p.plan.unroutable = append(p.plan.unroutable, msg.Offset)
+		case need.why != nil && need.owed == nil:
+			p.wait(1, need.why)
 			p.m.passed++
 			continue
-		case target == nil && plan.target == nil:
-			plan.finished = append(plan.finished, msg.Offset)
-			plan.forgone += p.forgone(&msg, route)
-		case target == nil || plan.finished != nil:
-		case plan.target == nil || target.Metadata.UID == plan.target.Metadata.UID:
-			delays := p.m.isDelayed(&msg, target)
-			if plan.target != nil && delays != plan.stamp.Delays { // it begins the next move
-				return
-			}
-			plan.stamp.Delays = delays
-			plan.target, plan.messages = target, append(plan.messages, msg)
-			plan.stamp.Keep = plan.stamp.Keep || keep // EndDead then removes those that need no further copy
-			if target.replies {
-				plan.requesters = append(plan.requesters, route.requesters[target.Metadata.Name])
-			}
+		case !p.add(&msg, route, &need):
+			return
 		}
-		if active++; active == queue.MoveMax {
+		if examined++; examined == examinedMax || p.plan.isFull() {
 			return
 		}
 	}
 }
 
-// next returns the next target of a message, and whether the message stays after that move. It prefers the plan's
-// target. Without a target, the message waits for a reason, or else is finished.
-func (p *deadLetterPlanner) next(msg *queue.Message, route *deadLetterRoute,
-) (next *deadLetterTarget, keep bool, why *moveFailure) {
-	safe := slices.ContainsFunc(p.sufficient, func(uid uint64) bool { return p.view.HasCopy(uid, msg.Offset) })
-	if route.why != nil && (!safe || route.why.code != wire.UnknownQueue || p.m.source.isRestored(msg.Offset)) {
-		return nil, false, route.why
+func (p *deadLetterPlan) isFull() bool {
+	return max(len(p.finished), len(p.owed), len(p.messages), len(p.unroutable), len(p.unawaited)) == queue.MoveMax
+}
+
+// skipBlocked returns the messages that the plan need not examine.
+func (p *deadLetterPlanner) skipBlocked() blockedPrefix {
+	blocked, prefix := p.m.blocked.at(p.now), p.m.waits
+	if !prefix.holds(p.router.routesVersion, blocked) {
+		return blockedPrefix{routes: p.router.routesVersion, targets: blocked}
+	}
+	p.wait(min(prefix.messages, p.view.Counts().Dead), p.m.blocked.obstacle(prefix.waitsFor, p.now))
+	prefix.targets = blocked
+	return prefix
+}
+
+// extend adds the next message to a prefix. The Mover keeps a longer one, which holds again if the attempt at its
+// target fails.
+func (p *deadLetterPlanner) extend(prefix *blockedPrefix, msg *queue.Message, waitsFor *blockedTarget) {
+	prefix.rank = p.view.DeathRank(msg.Offset)
+	prefix.messages++
+	prefix.waitsFor = waitsFor.uid
+	if kept := &p.m.waits; prefix.rank >= kept.rank || prefix.routes != kept.routes {
+		*kept = *prefix
+	}
+}
+
+// add puts a message into the plan if it needs the same as the others. It returns false if the plan has to end first.
+func (p *deadLetterPlanner) add(msg *queue.Message, route *deadLetterRoute, need *messageNeed) bool {
+	switch plan := &p.plan; {
+	case need.owed != nil:
+		p.addOwed(msg, need.owed)
+	case plan.owed != nil:
+	case need.target == nil && plan.target == nil:
+		plan.finished = append(plan.finished, msg.Offset)
+		plan.forgone += p.forgone(msg, route)
+	case need.target == nil || plan.finished != nil:
+	case plan.target == nil || need.target.Metadata.UID == plan.target.Metadata.UID:
+		delays, trusted := p.m.isDelayed(msg, need.target), p.m.keepsOrigin(msg)
+		if plan.target != nil && (delays != plan.stamp.Delays || trusted != plan.stamp.TrustedOrigin) {
+			return false // it begins the next move
+		}
+		plan.stamp.Delays = delays
+		plan.stamp.TrustedOrigin = trusted
+		plan.stamp.Keep = plan.stamp.Keep || need.keep // EndDead then removes those that need no further copy
+		plan.target = need.target
+		plan.messages = append(plan.messages, *msg)
+		if need.target.replies {
+			plan.requesters = append(plan.requesters, route.requesters[need.target.Metadata.Name])
+		}
+	}
+	return true
+}
+
+// messageNeed is what a dead message needs next. The zero value says that it is finished.
+type messageNeed struct {
+	target *deadLetterTarget // of its next move
+	keep   bool              // it stays after that move
+	why    *moveFailure      // without a target: why it waits
+	owed   []uint64          // with why: the uids of its remaining targets, if the queue is to record them
+}
+
+// next returns what a message needs. It prefers the plan's target.
+func (p *deadLetterPlanner) next(msg *queue.Message, route *deadLetterRoute) (need messageNeed) {
+	safe := route.owed ||
+		slices.ContainsFunc(p.sufficient, func(uid uint64) bool { return p.view.HasCopy(uid, msg.Offset) })
+	if route.why != nil && (!safe || route.why.code != wire.UnknownQueue || p.m.awaitsBindings(msg)) {
+		return messageNeed{why: route.why}
 	}
 	lacking := 0
 	var refusing []uint64    // the optional targets that are left out because they refuse the message
 	var refusal *moveFailure // of the last of them
-	for i := 0; i < len(route.targets) && (!p.isPreferred(next) || lacking < 2); i++ {
+	var awaited []uint64     // the targets that it waits for
+	for i := 0; i < len(route.targets) && (!p.isPreferred(need.target) || lacking < 2); i++ {
 		t := &route.targets[i]
 		if p.view.HasCopy(t.Metadata.UID, msg.Offset) {
 			continue
 		}
 		switch obstacle := p.obstacle(msg, route, t); {
 		case obstacle == nil:
-			if next == nil || !p.isPreferred(next) && p.isPreferred(t) {
-				next = t
+			if need.target == nil || !p.isPreferred(need.target) && p.isPreferred(t) {
+				need.target = t
 			}
 		case t.optional && (obstacle.blocked == nil || obstacle.blocked.persistent):
 			if obstacle.exceedsLimit() {
 				refusing, refusal = append(refusing, t.Metadata.UID), obstacle
 			}
 			continue
-		case safe && slices.Contains(p.strangers, t.Metadata.UID): // it keeps the message through the other moves
+		case safe && !route.owed && p.forgoes(msg, t): // it keeps the message through the other moves
 		default:
-			why = cmp.Or(why, obstacle)
+			need.why = cmp.Or(need.why, obstacle)
+			awaited = append(awaited, t.Metadata.UID)
 		}
 		lacking++
 	}
 	switch {
-	case next != nil:
-		keep = lacking > 1 || !safe && !next.sufficient
-		why = nil
-	case why == nil && !safe:
-		why = p.insufficient(&route.targets[0])
+	case need.target != nil:
+		need.keep = lacking > 1 || !safe && !need.target.sufficient
+		need.why = nil
+	case need.why == nil && !safe:
+		need.why = p.insufficient(&route.targets[0])
+	case need.why != nil && safe && !route.owed && p.mayOwe(msg, awaited) && p.m.skip(refusing...):
+		need.owed = slices.Sorted(slices.Values(awaited))
 	}
 	switch {
-	case keep || why != nil || p.m.skip(refusing...): // a message that stays is offered to them again
-		return next, keep, why
-	case next != nil:
-		return next, true, nil
+	case need.keep || need.why != nil || p.m.skip(refusing...): // a message that stays is offered to them again
+	case need.target != nil:
+		need.keep = true
+	default:
+		need.why = refusal
 	}
-	return nil, false, refusal
+	return need
 }
 
 // isPreferred reports whether t is the plan's target, or any target while the plan has none.

@@ -268,7 +268,7 @@ func (m *Mover) redriveGroup(ctx context.Context, g *redriveGroup, res *RedriveR
 		return 0, failure(wire.NotReady, "dead letters wait for the queue %q to answer; try again when it has them",
 			g.target.Metadata.Name)
 	}
-	if f = m.open(ctx, m.producerOn(&g.target, false)); f != nil {
+	if f = m.open(ctx, m.producerOn(&g.target, new(queue.MoveStamp))); f != nil {
 		return 0, f
 	}
 	offsets, noRoom := m.fitting(ctx, g)

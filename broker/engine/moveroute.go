@@ -18,6 +18,7 @@ import (
 // deadLetterRouter routes dead messages during one step of a Mover, and remembers the route of each key.
 type deadLetterRouter struct {
 	m      *Mover
+	view   *queue.View
 	policy control.DeliveryPolicy
 	stamp  queue.MoveStamp
 	// defaultKey is the routing key of the messages that have none of their own, or with fixed of all.
@@ -27,6 +28,9 @@ type deadLetterRouter struct {
 	routes     map[routedBy]*deadLetterRoute
 	// routesVersion is that of the registry's routes when the step began.
 	routesVersion uint64
+	// The last argument and result of recorded.
+	lastOwedTo []uint64
+	lastOwed   *deadLetterRoute
 }
 
 // deadLetterRoute has the targets of a routing key, the optional ones last, or says why there is none.
@@ -35,7 +39,11 @@ type deadLetterRoute struct {
 	why     *moveFailure
 	// unmatched says that the dead-letter exchange exists, and that none of its bindings matches.
 	unmatched bool
-	// byHeaders says that the keys reach a headers exchange, so that each message has a route of its own.
+	// owed says that the queue has recorded the targets, and that the message is safe in another queue.
+	owed bool
+	// ended has the uids of those recorded targets that are deleted or unbound.
+	ended []uint64
+	// byHeaders says that the keys reach an exchange that reads headers, so that each message has a route of its own.
 	byHeaders bool
 	// requesters are the consumers of direct reply-to whose reply queues are among the targets, by the queue's name.
 	requesters map[string][]uint64
@@ -54,11 +62,18 @@ type deadLetterTarget struct {
 	replies bool
 	// delayed says that the message reaches the queue through a delayed exchange.
 	delayed bool
+	// hashed says that it reaches the queue through an exchange that hashes.
+	hashed bool
 }
 
 func (m *Mover) newRouter() *deadLetterRouter {
 	spec := m.q.spec.Load()
-	r := &deadLetterRouter{m: m, policy: spec.Delivery, routes: make(map[routedBy]*deadLetterRoute)}
+	r := &deadLetterRouter{m: m, view: m.q.view(), policy: spec.Delivery, routes: make(map[routedBy]*deadLetterRoute)}
+	m.port.Registry(func(s *control.State) { r.routesVersion = control.RoutesOf(s).Version() })
+	if spec.Delays {
+		r.stamp.Due = true
+		return r
+	}
 	r.stamp.LargeHeaders = m.rules.largeHeaders
 	r.stamp.DefaultExchangeIfAMQP = m.rules.routes && r.policy.DeadLetterExchange == ""
 	if r.policy.DeadLetterExchange == "" {
@@ -70,7 +85,6 @@ func (m *Mover) newRouter() *deadLetterRouter {
 	m.port.Registry(func(s *control.State) {
 		_, exists := s.Exchange(r.policy.DeadLetterExchange)
 		byKey = byKey && !exists && m.rules.routes
-		r.routesVersion = control.RoutesOf(s).Version()
 	})
 	switch r.defaultKey, r.fixed = r.policy.DeadLetterKey(); {
 	case r.fixed:
@@ -134,6 +148,14 @@ func (own routedBy) or(other string) string {
 
 // route returns the targets of a message.
 func (r *deadLetterRouter) route(msg *queue.Message) *deadLetterRoute {
+	if owedTo := r.view.OwedTo(msg.Offset); owedTo != nil {
+		return r.routeOwed(msg, owedTo)
+	}
+	return r.routeAnew(msg)
+}
+
+// routeAnew returns the targets of a message by the present bindings.
+func (r *deadLetterRouter) routeAnew(msg *queue.Message) *deadLetterRoute {
 	keys := routedBy{key: r.defaultKey}
 	if !r.fixed {
 		past, f := r.m.pastOf(msg)
@@ -159,10 +181,15 @@ func (r *deadLetterRouter) routeKeys(keys routedBy) *deadLetterRoute {
 		return route
 	}
 	byHeaders := false
-	route = r.lookUp(keys, routing.Message{Header: func(string) (string, bool) {
+	reads := func() bool {
 		byHeaders = true
-		return "", false
-	}})
+		return false
+	}
+	m := routing.Message{Header: func(string) (string, bool) { return "", reads() }}
+	if r.m.rules.holds && !r.stamp.Due {
+		m.AsksDelay = reads
+	}
+	route = r.lookUp(keys, m)
 	if byHeaders {
 		route = &deadLetterRoute{byHeaders: true}
 	}
@@ -184,15 +211,27 @@ func (r *deadLetterRouter) routeHeaders(msg *queue.Message, keys routedBy) *dead
 	if err != nil {
 		return &deadLetterRoute{why: unreadable(msg.Offset, err)}
 	}
-	died := deaths.Add(deaths.Of(headers), deaths.Death{
-		Queue: r.m.q.o.Name, Reason: msg.Dead.String(), Time: math.MaxInt64, Exchange: headers.Get(wire.HeaderExchange),
-	})
-	route := r.lookUp(keys, properties.DeadLetter(headers, died, r.m.q.spec.Load().VirtualHost+"/"))
-	if route.why != nil && route.why.code == wire.UnknownQueue {
+	route := r.lookUp(keys, r.readable(msg, headers, &past))
+	if route.why != nil && route.why.code == wire.UnknownQueue && !past.asksForDelay && !r.stamp.Due {
 		past.unrouted, past.routesVersion, past.exchange = route, r.routesVersion, r.policy.DeadLetterExchange
 		r.m.pasts.byOffset[msg.Offset] = past
 	}
 	return route
+}
+
+// readable returns what exchanges read of a message, apart from its keys.
+func (r *deadLetterRouter) readable(msg *queue.Message, h wire.Headers, past *messagePast) routing.Message {
+	if r.stamp.Due {
+		return r.readableDue(h, past)
+	}
+	died := deaths.Add(deaths.Of(h), deaths.Death{
+		Queue: r.m.q.o.Name, Reason: msg.Dead.String(), Time: math.MaxInt64, Exchange: h.Get(wire.HeaderExchange),
+	})
+	m := properties.DeadLetter(h, died, r.m.q.spec.Load().VirtualHost+"/")
+	if r.m.rules.holds {
+		m.AsksDelay = func() bool { return past.asksForDelay }
+	}
+	return m
 }
 
 // lookUp asks the registry and not the adopted spec, because only the registry has a policy together with the client
@@ -224,8 +263,9 @@ func (r *deadLetterRouter) readRoute(keys routedBy, m routing.Message) *deadLett
 		m.Absent = func(uid uint64) bool { return r.m.isOptional(s, uid) }
 		if route.why = r.checkPolicy(s); route.why == nil && r.m.rules.routes {
 			route.targets, route.why = r.allTargets(s, m)
-			r.markDelayed(s, m, route.targets)
-			route.unmatched = route.why != nil && matchesNothing(s, r.policy.DeadLetterExchange, m)
+			r.markWays(s, m, route.targets)
+			route.unmatched = route.why != nil && r.matchesNothing(s, m)
+			awaitOwner(s, route)
 			if r.replies {
 				r.addRequester(s, &m, route)
 			}
@@ -234,6 +274,15 @@ func (r *deadLetterRouter) readRoute(keys routedBy, m routing.Message) *deadLett
 		}
 	})
 	return route
+}
+
+// awaitOwner makes a message wait whose targets are all ownerless. Within seconds, those have an owner or are deleted.
+func awaitOwner(s *control.State, route *deadLetterRoute) {
+	owned := func(t deadLetterTarget) bool { return !control.RoutesOf(s).IsOwnerless(t.Metadata.UID) }
+	if route.why == nil && !slices.ContainsFunc(route.targets, owned) {
+		*route = deadLetterRoute{why: failure(wire.NotReady, "the queue %q has lost its consumer",
+			route.targets[0].Metadata.Name)}
+	}
 }
 
 // checkPolicy returns why no dead message may be moved now, or nil.
@@ -245,6 +294,10 @@ func (r *deadLetterRouter) checkPolicy(s *control.State) *moveFailure {
 		return failure(wire.NotReady, "this node has not learned the name of the dead-letter queue yet")
 	case have.DeadLetterQueue != r.policy.DeadLetterQueue || have.DeadLetterExchange != r.policy.DeadLetterExchange:
 		return failure(wire.NotReady, "the queue has yet to adopt its new dead-letter queue or exchange")
+	case r.stamp.Due && (source.Spec.Restoring || s.Restoring()):
+		return failure(wire.NotReady, "a restore has yet to make the bindings")
+	case r.stamp.Due && source.Metadata.DeletionTimestamp != 0:
+		return failure(wire.NotReady, "the exchange was deleted")
 	case have.DeadLetterRoutingKey != r.policy.DeadLetterRoutingKey,
 		have.DeadLetterEmptyKey != r.policy.DeadLetterEmptyKey:
 		return failure(wire.NotReady, "the queue has yet to adopt its new dead-letter routing key")

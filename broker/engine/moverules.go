@@ -15,6 +15,8 @@ type moveRules struct {
 	drops          bool // a message that no binding matches may be dropped
 	replies        bool // a dead letter may go to an address of direct reply-to
 	severalReplies bool // or to several
+	holds          bool // a delayed exchange keeps a dead letter in its own queue
+	owes           bool // the remaining targets of a message may be recorded
 	marksReturns   bool // a dead letter that returns to a queue with a history is marked
 }
 
@@ -25,5 +27,6 @@ func (m *Mover) chooseRules() {
 		largeHeaders: version >= feature.LargeHeaders, parks: version >= feature.ParkedMoves,
 		drops: version >= feature.UnroutableDrops, replies: version >= feature.DeadReplies,
 		severalReplies: version >= feature.SeveralDeadReplies, marksReturns: version >= feature.MarkedReturns,
+		owes: version >= feature.OwedMessages, holds: version >= feature.DelayQueues,
 	}
 }

@@ -53,7 +53,7 @@ func (m *Mover) checkSelected(g *redriveGroup) *moveFailure {
 	switch t := m.rate(&g.target); {
 	case g.target.Metadata.DeletionTimestamp != 0:
 		return targetFailure(name, &wire.Error{Code: wire.QueueClosing})
-	case routing.IsReplyQueue(name) || !t.sufficient:
+	case routing.IsOwnQueue(name) || !t.sufficient:
 		return failure(wire.Unsafe, "the queue %q gives weaker evidence than this one; the target needs %d replicas that "+
 			"vote (--replicas), and must outlast its connection", name, m.q.spec.Load().Replicas)
 	}

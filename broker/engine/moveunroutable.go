@@ -33,7 +33,7 @@ func (m *Mover) canCatchUp(now time.Time) bool {
 
 // mayDrop reports whether the queue drops unroutable messages.
 func (m *Mover) mayDrop() bool {
-	return !m.keepsAll() && m.q.spec.Load().Delivery.HasMaxLength() && m.rules.drops
+	return m.routesDue() || (!m.keepsAll() && m.q.spec.Load().Delivery.HasMaxLength() && m.rules.drops)
 }
 
 // keepsAll reports whether the queue has asked that no dead letter is dropped.
@@ -44,12 +44,22 @@ func (m *Mover) keepsAll() bool {
 }
 
 func (p *deadLetterPlanner) isUnroutable(msg *queue.Message, route *deadLetterRoute) bool {
-	return p.drops && p.view.MayDrop(msg.Offset) && route.unmatched && !p.m.source.isRestored(msg.Offset)
+	return p.drops && p.view.MayDrop(msg.Offset) && route.unmatched && !p.m.awaitsBindings(msg)
 }
 
-// matchesNothing reports whether an exchange exists, and has no route for a message, not even one that is stopped or
+// awaitsBindings reports whether a restore may have yet to make the bindings of a message. The queue of a delayed
+// exchange routes nothing before that.
+func (m *Mover) awaitsBindings(msg *queue.Message) bool {
+	return !m.routesDue() && m.source.isRestored(msg.Offset)
+}
+
+// matchesNothing reports whether the exchange exists, and has no route for a message, not even one that is stopped or
 // whose end is absent. A standard exchange of AMQP counts as existing before its first bind creates it.
-func matchesNothing(s *control.State, exchange string, m routing.Message) bool {
+func (r *deadLetterRouter) matchesNothing(s *control.State, m routing.Message) bool {
+	exchange := r.policy.DeadLetterExchange
+	if r.stamp.Due {
+		return r.m.hasNoRoute(s, exchange, &m)
+	}
 	if e, found := s.Exchange(exchange); found {
 		return routing.MatchesNothing(control.RoutesOf(s), e.Metadata.UID, &m)
 	}

@@ -39,7 +39,7 @@ func PolicyOf(spec *control.QueueSpec) queue.Policy {
 		SingleActiveConsumer: d.SingleActiveConsumer,
 		Keys:                 spec.Deduplication.Keys, KeyWindow: ms(spec.Deduplication.Window),
 		AutoDelete: ms(autoDelete), Expires: ms(spec.Lifetime.Expires),
-		SparesPresent: spec.SparesPresentMessages(),
+		SparesPresent: spec.SparesPresentMessages(), Delays: spec.Delays,
 	}
 	if d.TTLZero { // for the messages that are present already
 		policy.TTL = ms(control.Duration(control.DelayMin))

@@ -53,7 +53,8 @@ type Options struct {
 	Observe func(e wire.Evidence, latency time.Duration, messages int)
 	// MoveDue, unless it is nil, is called on the shard while this node leads and Queue.MoveDue holds. It must not block.
 	MoveDue func(*Queue)
-	// Unused, unless it is nil, is called on the shard while this node leads, when Queue.UntilUnused has a new time. It
+	// Unused, unless it is nil, is called on the shard while this node leads, when Queue.UntilUnused has a new time or
+	// Queue.Ownerless has changed. It
 	// must not block.
 	Unused func(*Queue)
 	// Lost, unless it is nil, is called on the shard when this node learns of a data-loss event. It must not block.
@@ -68,6 +69,7 @@ type Queue struct {
 	closing    atomic.Bool
 	replicated atomic.Bool
 	arriving   atomic.Bool // queue.State.AwaitsRestored, on a leader
+	polled     atomic.Bool // a poll or a pull has come after the last consumer
 	halted     atomic.Pointer[error]
 	// drainBase is one more than the number of messages settled when the drain started; 0 before it starts.
 	drainBase atomic.Uint64
@@ -196,7 +198,15 @@ func (q *Queue) checkCapacity(length int64) *wire.Error {
 	if err := q.checkFitsEmpty(length); err != nil {
 		return err
 	}
-	c, detail := q.Counts(), ""
+	var c queue.Counts
+	var exempt, exemptBytes uint64
+	q.Read(func(s *queue.State) {
+		c = s.Counts()
+		exempt, exemptBytes = s.Exempt()
+	})
+	c.Dead -= min(c.Dead, exempt)
+	c.Bytes -= exemptBytes
+	var detail string
 	switch messages := c.Present(); {
 	case limits.Messages > 0 && messages >= limits.Messages:
 		detail = fmt.Sprintf("It holds %d messages of %d", messages, limits.Messages)

@@ -29,6 +29,7 @@ type backlog struct {
 	trustedOrigins ranges     // see backlog_origins.go
 	seen           ranges     // see backlog_seen.go
 	copies         copies     // see copies.go
+	owed           owed       // see owed.go
 	failures       failures   // see failures.go
 	readyBytes     readyBytes // see maxlength.go
 }
@@ -39,7 +40,7 @@ func (b *backlog) freeze() backlog {
 		returned: b.returned.freeze(), delays: delays{b.delays.due.freeze(), b.delays.attempts.freeze()},
 		dead: b.dead.freeze(), trustedOrigins: ranges{b.trustedOrigins.freeze()}, priorities: b.priorities.freeze(),
 		seen: ranges{b.seen.freeze()}, copies: b.copies.freeze(), failures: failures{b.failures.freeze()},
-		schedule: b.schedule.freeze(),
+		schedule: b.schedule.freeze(), owed: b.owed.freeze(),
 	}
 }
 
@@ -59,6 +60,7 @@ func (b *backlog) remove(offset uint64) message {
 	if len(b.copies) > 0 {
 		b.copies.edit(func(x *targetCopies) { x.offsets.forget(offset, &b.present) })
 	}
+	b.owed.forget(offset, &b.present)
 	treeDelete(&b.failures.tree, offset)
 	b.schedule.forget(offset)
 	if !b.priorities.empty() {
@@ -74,6 +76,8 @@ func (b *backlog) reset(left messages, open []delivery) {
 	b.failures.keep(open)
 	b.schedule.keep(open)
 	b.copies.edit(func(x *targetCopies) { x.offsets.keep(open) })
+	b.owed.targets.edit(func(x *targetCopies) { x.offsets.keep(open) })
+	b.owed.recount(&left)
 	var kept priorities
 	for _, d := range open {
 		if priority := b.priorities.of(d.offset); priority > 0 {

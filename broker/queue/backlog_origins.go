@@ -6,7 +6,7 @@ package queue
 
 // hasTrustedOrigin reports whether a mover or an admin wrote the headers of a present message.
 func (b *backlog) hasTrustedOrigin(offset uint64, producer string) bool {
-	return IsMover(producer) || b.trustedOrigins.has(offset)
+	return (IsMover(producer) && !isDueMover(producer)) || b.trustedOrigins.has(offset)
 }
 
 func (r *Restorer) origins(d *decoder) string { return r.rangeOf(&r.s.backlog.trustedOrigins, d) }

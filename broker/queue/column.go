@@ -184,6 +184,24 @@ func (c *column) all(yield func(k, v uint64) bool) {
 	}
 }
 
+// from is all for the keys from first on.
+func (c *column) from(first uint64, yield func(k, v uint64) bool) {
+	if c.root != nil {
+		c.root.from(c.prefix, c.shift, first, yield)
+	}
+}
+
+func (n *columnNode) from(prefix uint64, shift uint, first uint64, yield func(k, v uint64) bool) bool {
+	for i, used := 0, n.used; used != 0; i, used = i+1, used&(used-1) {
+		switch k := prefix<<columnBits | uint64(bits.TrailingZeros64(used)); {
+		case k < first>>shift:
+		case n.kids == nil && !yield(k, n.vals[i]), n.kids != nil && !n.kids[i].from(k, shift-columnBits, first, yield):
+			return false
+		}
+	}
+	return true
+}
+
 func (n *columnNode) all(prefix uint64, yield func(k, v uint64) bool) bool {
 	for i, used := 0, n.used; used != 0; i, used = i+1, used&(used-1) {
 		k := prefix<<columnBits | uint64(bits.TrailingZeros64(used))

@@ -66,6 +66,10 @@ const (
 	// The command below needs cluster version 11.
 
 	DetachSparing // Detach whose open deliveries return as those of a CloseConsumer
+
+	// The command below needs cluster version 12.
+
+	Owe // fixes CopiedTo as the remaining targets of the dead messages at Move.Offsets; see owed.go
 )
 
 // Verb is how a delivery is settled.
@@ -207,7 +211,7 @@ type Command struct {
 	Assumed uint64
 
 	Policy *Policy      // of SetPolicy; nil is the zero policy
-	Move   *MoveRequest // of BeginMove, EndDead and ForgetTarget
+	Move   *MoveRequest // of BeginMove, EndDead, ForgetTarget and Owe
 
 	// Token is a number that the client drew at random, or 0. With it, an Attach resumes the subscription that an Attach
 	// with the same token and identity began. Of Lease, WithdrawPoll and SettleLease, it names the poll.

@@ -60,8 +60,9 @@ func (v *View) CopyTargets() (uids []uint64) {
 }
 
 // HasCopy reports whether the queue with the uid target has a copy of the present message at an offset.
-func (v *View) HasCopy(target, offset uint64) bool {
-	c := v.s.backlog.copies
+func (v *View) HasCopy(target, offset uint64) bool { return v.s.backlog.copies.has(target, offset) }
+
+func (c copies) has(target, offset uint64) bool {
 	i, found := c.find(target)
 	return found && c[i].offsets.has(offset)
 }
@@ -76,13 +77,13 @@ func (v *View) Copies(target uint64) iter.Seq2[uint64, uint64] {
 }
 
 // MayDrop reports whether a dead message is dropped if no binding matches it. It must have died for a maximum length,
-// and at cluster version 9 or later. Only those deaths have a rank.
+// and at cluster version 9 or later. Only those deaths have a rank. Any message of a delayed exchange is dropped too.
 func (v *View) MayDrop(offset uint64) bool { return v.s.mayDrop(offset) }
 
 func (s *State) mayDrop(offset uint64) bool {
 	packed, _ := s.backlog.dead.get(offset)
 	_, reason := unpackDead(packed)
-	return reason == DeadMaxLength && !s.policy.KeepUnroutable && s.moves.deaths.rankOf.has(offset)
+	return s.policy.Delays || (reason == DeadMaxLength && !s.policy.KeepUnroutable && s.moves.deaths.rankOf.has(offset))
 }
 
 // endDead removes dead messages that need no further copy, or that are unroutable.
@@ -121,8 +122,11 @@ func (c copies) write(add addValue) {
 	}
 }
 
-func (r *Restorer) copies(d *decoder) string {
-	c, target := &r.s.backlog.copies, d.Uint()
+func (r *Restorer) copies(d *decoder) string { return r.targetRange(&r.s.backlog.copies, d) }
+
+// targetRange reads one value of copies.write into a list.
+func (r *Restorer) targetRange(c *copies, d *decoder) string {
+	target := d.Uint()
 	switch n := len(*c); {
 	case n > 0 && target < (*c)[n-1].target:
 		return outOfOrder

@@ -78,10 +78,7 @@ func (s *State) fail(sub *subscription, offset, attempt, delay uint64, out []Eff
 // kill makes a message dead that has been taken from its place. Without a dead-letter queue, that removes it.
 func (s *State) kill(offset, attempts uint64, reason DeadReason, out []Effect) []Effect {
 	if s.policy.DeadLetter {
-		s.expiries.remove(offset)
-		s.leaveGroup(offset)
-		s.backlog.dead.put(offset, packDead(attempts, reason))
-		s.moves.deaths.add(offset)
+		s.keepDead(offset, attempts, reason)
 		return out
 	}
 	c := &s.counts
@@ -89,6 +86,14 @@ func (s *State) kill(offset, attempts uint64, reason DeadReason, out []Effect) [
 		DeadRejected: &c.Rejected, DeadMaxAttempts: &c.Exhausted, DeadExpired: &c.Expired, DeadMaxLength: &c.Dropped,
 	}
 	return s.remove(offset, counts[reason], out)
+}
+
+// keepDead lets a message wait for a move that has been taken from its place.
+func (s *State) keepDead(offset, attempts uint64, reason DeadReason) {
+	s.expiries.remove(offset)
+	s.leaveGroup(offset)
+	s.backlog.dead.put(offset, packDead(attempts, reason))
+	s.moves.deaths.add(offset)
 }
 
 // remove deletes a message that has been taken from its place, and releases it.

@@ -25,7 +25,7 @@
 //     length drops the oldest instead; see maxlength.go. Such a dead letter is also removed if it is unroutable.
 //   - A message is not assigned before its delay has ended, or after its time to live.
 //   - A scheduled message joins the queue when it is due. Its order and its time to live count from then, and not from
-//     its offset and its publish. See schedule.go.
+//     its offset and its publish. With Policy.Delays it is dead then instead. See schedule.go.
 //   - A producer's sequence identifies one message. While it is at or above the producer's low, a repeated publish
 //     gets the offset and term of the first, however late it comes. A repeat with another digest is refused. A refused
 //     sequence is not remembered and can be used again, unless it has become a dead letter; see maxlength_reject.go.
@@ -56,7 +56,7 @@
 // when the policy changed go on waiting. A move fixes its messages and a sequence for each, so any leader can repeat it
 // and the target drops the copies. Only EndMove, AbortMove and ParkMove take a message out of a move. A queue stores a
 // mover's sequences without gaps, so the mover's next sequence tells which messages of a move have arrived. A dead
-// message with several targets has one move for each; see copies.go and move_parked.go.
+// message with several targets has one move for each; see copies.go, owed.go and move_parked.go.
 //
 // A publish can restore a message of a backup with its age (see expiries.go), or as dead. backlog_origins.go says
 // whose origin headers a redrive may trust.

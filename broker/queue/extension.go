@@ -81,6 +81,10 @@ func (c *Command) ClusterVersion() uint32 {
 // fieldsVersion is ClusterVersion without the added fields of a policy. Its cases are in descending order of version.
 func (c *Command) fieldsVersion() uint32 {
 	switch {
+	case c.Kind == Owe:
+		return feature.OwedMessages
+	case (c.Move != nil && c.Move.Stamp.Due) || isDueMover(c.Producer):
+		return feature.DelayQueues
 	case c.Kind == DetachSparing:
 		return feature.SparedDeliveries
 	case c.Scheduled || c.DueWall|c.SourceDue != 0 || (c.Move != nil && c.Move.Stamp.Delays):
@@ -315,7 +319,7 @@ func (c *Command) decodeExtensions(d *decoder) {
 			valid = c.InOrder && c.publishes()
 		case tagCopiedTo:
 			c.CopiedTo = new(Offsets(value.rising()))
-			valid = len(*c.CopiedTo) > 0 && c.Dead != 0
+			valid = len(*c.CopiedTo) > 0 && (c.Dead != 0 || c.Kind == Owe)
 		case tagOrdersDeaths:
 			c.OrdersDeaths = value.Uint() == 1
 			valid = c.OrdersDeaths && c.Kind == Tick
@@ -456,6 +460,8 @@ var snapshotFields = []snapshotField{
 	{80, "schedule times", func(s *State, a addValue) { s.backlog.schedule.writeTimes(a) }, (*Restorer).scheduleTimes},
 	{81, "schedule", func(s *State, a addValue) { s.backlog.schedule.writeColumns(a) }, (*Restorer).scheduleColumn},
 	{90, "spared messages", func(s *State, a addValue) { s.expiries.spared.write(a) }, (*Restorer).spared},
+	{100, "owed messages", func(s *State, a addValue) { s.backlog.owed.targets.write(a) }, (*Restorer).owed},
+	{101, "count of owed messages", func(s *State, a addValue) { s.backlog.owed.writeEnd(a) }, (*Restorer).owedEnd},
 }
 
 // ClusterVersion returns a cluster version that the commands which produced this state must have reached.
@@ -468,6 +474,8 @@ func (s *State) fieldsVersion() uint32 {
 	switch {
 	case s.expiries.spared.end != 0:
 		return feature.ComputedPolicies
+	case s.backlog.owed.count > 0:
+		return feature.OwedMessages
 	case s.HasScheduled() || s.backlog.schedule.hasTimes() || s.moves.stamp.Delays ||
 		slices.ContainsFunc(s.moves.parked, func(p parkedMove) bool { return p.stamp.Delays }):
 		return feature.DelayedExchanges

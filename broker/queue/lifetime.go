@@ -55,9 +55,12 @@ func (s *State) restartLifetime() {
 }
 
 // UnusedUntil returns the queue time from which EndUnused takes effect, unless the queue is used before. ok is false
-// while it is in use, has no such limit, or holds messages that wait for a move.
+// while it is in use, has no such limit, or holds messages that wait for a move, now or after a delay.
 func (s *State) UnusedUntil() (ms uint64, ok bool) {
 	if s.lifetime.unusedSince == 0 || !s.lifetime.ended && (s.Moving() != 0 || s.CanMove()) {
+		return 0, false
+	}
+	if s.policy.Delays && s.backlog.present.count > 0 {
 		return 0, false
 	}
 	return s.lifetime.unusedSince + min(s.lifetime.unusedMax(&s.policy), durationMax), true
@@ -68,6 +71,13 @@ func (s *State) UnusedUntil() (ms uint64, ok bool) {
 // An abandoned queue cannot end while a message waits for a move.
 func (s *State) Abandoned() bool {
 	return s.lifetime.consumed && !s.lifetime.redeclared && s.subs.unsettled == 0 && s.subs.consumers == 0 &&
+		!s.pause.active()
+}
+
+// Ownerless reports whether an auto-delete queue without an expiry has lost its last consumer. It is false while the
+// queue is paused, and if a client has declared the queue since.
+func (s *State) Ownerless() bool {
+	return s.lifetime.consumed && !s.lifetime.redeclared && s.subs.consumers == 0 && s.policy.Expires == 0 &&
 		!s.pause.active()
 }
 

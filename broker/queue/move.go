@@ -10,10 +10,11 @@ import (
 // MoveMax limits the messages of one move.
 const MoveMax = 256
 
-// The starts of the producer ids of all moves, and of those with MoveStamp.Overflow.
+// The starts of the producer ids of all moves, and of those with MoveStamp.Overflow or MoveStamp.Due.
 const (
 	moverPrefix    = "weida-mover/"
 	overflowPrefix = moverPrefix + "overflow/"
+	duePrefix      = moverPrefix + "due/"
 )
 
 // MoverID returns the producer id with which the messages of the queue with a uid are moved.
@@ -28,6 +29,11 @@ func OverflowMoverID(source uint64) string { return overflowPrefix + strconv.For
 
 // IsOverflowMover reports whether a producer id is one of OverflowMoverID.
 func IsOverflowMover(id string) bool { return strings.HasPrefix(id, overflowPrefix) }
+
+// DueMoverID is MoverID for the messages of a delayed exchange whose headers any publisher may have written.
+func DueMoverID(source uint64) string { return duePrefix + strconv.FormatUint(source, 10) }
+
+func isDueMover(id string) bool { return strings.HasPrefix(id, duePrefix) }
 
 // MoveRequest says what BeginMove moves.
 type MoveRequest struct {

@@ -40,6 +40,8 @@ type Policy struct {
 	FailedRetryDelay, ReturnedRetryDelay, MaxRetryDelay uint64
 	// SparesPresent keeps a lower TTL from the messages that are present; see expiries_spared.go.
 	SparesPresent bool
+	// Delays is for the queue of a delayed exchange. A message is dead as soon as it is due, so a move routes it.
+	Delays bool
 }
 
 // addedPolicyFields lists the fields of Policy that its fixed layout lacks. A row gives a field its encoding in
@@ -54,7 +56,8 @@ var addedPolicyFields = func() extension.Numbers[Policy] {
 	for _, f := range policyfield.All {
 		list = append(list, extension.NumberAt[Policy](extension.Tag(f.PolicyTag), f.Name(), f.Version))
 	}
-	return append(list, extension.NumberAt[Policy](90, "sparesPresent", feature.ComputedPolicies))
+	return append(list, extension.NumberAt[Policy](90, "sparesPresent", feature.ComputedPolicies),
+		extension.NumberAt[Policy](100, "delays", feature.DelayQueues))
 }()
 
 // Policy returns what the last SetPolicy set.

@@ -9,7 +9,7 @@ type limits struct {
 }
 
 // refusal returns why a queue with these messages cannot take a body of n bytes, or 0.
-func (l *limits) refusal(present *messages, n uint64) Reason {
+func (l *limits) refusal(messages, bytes, n uint64) Reason {
 	limit := uint64(math.MaxUint64)
 	if l.bytes > 0 {
 		limit = l.bytes
@@ -17,9 +17,9 @@ func (l *limits) refusal(present *messages, n uint64) Reason {
 	switch {
 	case l.closed:
 		return Closed
-	case l.messages > 0 && present.count >= l.messages:
+	case l.messages > 0 && messages >= l.messages:
 		return Full
-	case present.bytes > limit || n > limit-present.bytes || limit-present.bytes-n < MessageCost:
+	case bytes > limit || n > limit-bytes || limit-bytes-n < MessageCost:
 		return Full
 	}
 	return 0
@@ -56,7 +56,8 @@ func (s *State) publish(c *Command, out []Effect) []Effect {
 	if e.Kind == Refused && e.Reason == 0 && (s.lifetime.ended || c.Restored != nil && !s.KeepsHistory()) {
 		e.Reason = Closed
 	} else if e.Kind == Refused && e.Reason == 0 && (s.limits.closed || !s.skipsBacklog(c)) {
-		e.Reason = s.limitsFor(c).refusal(&b.present, m.length)
+		exempt, exemptBytes := s.Exempt()
+		e.Reason = s.limitsFor(c).refusal(b.present.count-exempt, b.present.bytes-exemptBytes, m.length)
 	}
 	if e.Kind == Refused && e.Reason == 0 && c.Dead == 0 && !s.skipsBacklog(c) {
 		e.Reason = s.GroupRefusal(c.Group, c.Age != 0 || p != nil && IsMover(p.id))

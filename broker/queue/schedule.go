@@ -208,6 +208,15 @@ func (s *State) addScheduled(c *Command, offset uint64) {
 	}
 }
 
+// markDue makes a message dead that the queue of a delayed exchange gets without a due time.
+func (s *State) markDue(c *Command) {
+	if s.policy.Delays && !c.Scheduled && c.Dead == 0 {
+		c.Dead = DeadExpired
+		c.Delay = 0
+		c.TTL = 0
+	}
+}
+
 // arriveNext lets the first waiting message join the queue. One is due.
 func (s *State) arriveNext() {
 	x := &s.backlog.schedule
@@ -227,6 +236,11 @@ func (s *State) arriveByWall() {
 func (s *State) arrive(offset, due uint64) {
 	x := &s.backlog.schedule
 	x.stopWaiting(offset)
+	if s.policy.Delays {
+		x.forget(offset)
+		s.keepDead(offset, 0, DeadExpired)
+		return
+	}
 	x.dues.put(offset, due)
 	x.arrived++
 	x.numbers.put(offset, x.arrived)

@@ -61,6 +61,7 @@ func (s *State) Apply(c Command, out []Effect) []Effect {
 	switch c.Kind {
 	case Publish, PublishFrom, PublishClaimed:
 		source, offset := s.followEarlier(&c), s.backlog.next
+		s.markDue(&c)
 		if (c.Immediate || s.policy.TTLZero) && c.Dead == 0 && !c.Scheduled {
 			return s.publishImmediate(&c, out)
 		}
@@ -115,6 +116,8 @@ func (s *State) Apply(c Command, out []Effect) []Effect {
 		out = s.endDead(&c, out)
 	case ForgetTarget:
 		s.backlog.copies.forgetTarget(c.Move.Target)
+	case Owe:
+		out = append(out, s.owe(&c))
 	case ParkMove:
 		out = append(out, s.moves.park(&c, &s.backlog, &s.expiries))
 	case AbortMove:

@@ -7,11 +7,12 @@ const olderStretchesMax = 4096
 // the history counts as for Policy.HistoryBytes, and any other as for Counts.Bytes.
 //
 // Of the present messages that are older than the history, it adds up only the oldest olderStretchesMax stretches. It
-// never returns less than Counts.Bytes.
+// never returns less than Counts.Bytes without the exempt ones.
 func (s *State) StoredBytes() uint64 {
 	present := &s.backlog.present
+	_, exempt := s.Exempt()
 	if s.history == nil {
-		return present.bytes
+		return present.bytes - exempt
 	}
 	sum, end, left := s.history.bytes, s.history.ownsFrom(), olderStretchesMax
 	present.stretches(0, func(offset, n uint64, m message) bool {
@@ -22,7 +23,7 @@ func (s *State) StoredBytes() uint64 {
 		left--
 		return left > 0
 	})
-	return max(sum, present.bytes)
+	return max(sum, present.bytes-exempt)
 }
 
 // CutsAsItTakes reports whether the queue is at a limit at which it deletes old messages for new ones.

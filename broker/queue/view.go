@@ -1,5 +1,7 @@
 package queue
 
+import "iter"
+
 // View is an immutable copy of a queue's state. Any goroutine may read it while Apply continues.
 type View struct{ s State }
 
@@ -113,13 +115,34 @@ func (v *View) Peek(from uint64, n int) []Message {
 // Dead yields the dead messages that are in no move, in the order of their deaths. It sets only their offset, body,
 // attempts, reason and error.
 func (v *View) Dead(yield func(Message) bool) {
-	v.s.moves.eachDead(&v.s.backlog.dead, func(offset, packed uint64) bool {
-		m, _ := v.s.backlog.present.get(offset)
-		msg := Message{Offset: offset, Ref: m.ref, Large: m.large, Length: m.length, HeaderBytes: m.headers, Codec: m.codec}
-		msg.Attempt, msg.Dead = unpackDead(packed)
-		msg.Error = v.s.backlog.failures.of(offset)
-		return yield(msg)
-	})
+	v.s.moves.eachDead(&v.s.backlog.dead, func(offset, packed uint64) bool { return yield(v.dead(offset, packed)) })
+}
+
+// DeadAfter is Dead for the messages whose DeathRank is above a rank. With 0 it yields all.
+func (v *View) DeadAfter(rank uint64) iter.Seq[Message] {
+	if rank == 0 {
+		return v.Dead
+	}
+	return func(yield func(Message) bool) {
+		v.s.moves.deaths.offsets.from(rank+1, func(_, offset uint64) bool {
+			packed, waits := v.s.backlog.dead.get(offset)
+			return !waits || yield(v.dead(offset, packed))
+		})
+	}
+}
+
+// DeathRank returns a number that rises with the order of deaths, or 0. It has a meaning only on this replica.
+func (v *View) DeathRank(offset uint64) uint64 {
+	rank, _ := v.s.moves.deaths.rankOf.get(offset)
+	return rank
+}
+
+func (v *View) dead(offset, packed uint64) Message {
+	m, _ := v.s.backlog.present.get(offset)
+	msg := Message{Offset: offset, Ref: m.ref, Large: m.large, Length: m.length, HeaderBytes: m.headers, Codec: m.codec}
+	msg.Attempt, msg.Dead = unpackDead(packed)
+	msg.Error = v.s.backlog.failures.of(offset)
+	return msg
 }
 
 // describe returns all that is known of a message, except its open delivery.

@@ -104,7 +104,8 @@ func describe(out io.Writer, it *adminclient.Resource, members map[string]string
 	case control.KindClient:
 		return errors.Join(decoded("spec", it.Spec, s.client), s.w.Flush())
 	case control.KindExchange:
-		return errors.Join(decoded("exchange", it.JSON, s.exchange), s.w.Flush())
+		describe := func(e control.Exchange) { s.exchange(e, it.Live) }
+		return errors.Join(decoded("exchange", it.JSON, describe), s.w.Flush())
 	case control.KindQueueDefaults:
 		return errors.Join(decoded("spec", it.Spec, s.queueDefaults), s.w.Flush())
 	case control.KindQuota:
@@ -299,12 +300,17 @@ func limit(n uint64, text func(uint64) string) string {
 	return text(n)
 }
 
-func (s sheet) exchange(e control.Exchange) {
+// exchange describes an exchange. live is the state of the queue of a delayed one, or nil.
+func (s sheet) exchange(e control.Exchange, live *status.Live) {
 	s.row("type", "%s", e.Spec.Type)
 	s.optional("hashes", "the header %s", e.Spec.HashHeader)
 	s.optional("hashes", "the property %s", e.Spec.HashProperty)
 	if e.Spec.Delayed {
 		s.row("delayed", "a message waits for the milliseconds in its header x-delay")
+	}
+	if live != nil {
+		s.row("waiting", "%d delayed + %d due · %d dropped without a route", live.Delayed, live.Dead, live.Dropped)
+		s.optional("", "! %s", live.DeadLetterTrouble)
 	}
 	if e.Spec.AutoDelete {
 		s.row("lifetime", "deleted with its last binding")

@@ -48,6 +48,11 @@ paths:
         description: the version after which a watch begins
         schema:
           type: string
+      - name: delays
+        in: query
+        description: 1 also lists the queues of delayed exchanges, as a backup needs
+        schema:
+          type: string
       responses:
         "200":
           description: OK
@@ -6951,6 +6956,10 @@ components:
           $ref: "#/components/schemas/ExchangeSpec"
         status:
           $ref: "#/components/schemas/ExchangeStatus"
+        live:
+          anyOf:
+          - $ref: "#/components/schemas/Live"
+          - type: "null"
         changed:
           anyOf:
           - type: boolean
@@ -9830,6 +9839,8 @@ components:
           type: boolean
         restoring:
           type: boolean
+        delays:
+          type: boolean
         declaredArguments:
           type: string
         policies:
@@ -9889,6 +9900,8 @@ components:
         stream:
           type: boolean
         restoring:
+          type: boolean
+        delays:
           type: boolean
         declaredArguments:
           type: string

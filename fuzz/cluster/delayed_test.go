@@ -5,6 +5,7 @@ package cluster
 import (
 	"encoding/binary"
 	"errors"
+	"flag"
 	"fmt"
 	"net/url"
 	"path/filepath"
@@ -16,15 +17,19 @@ import (
 	"weida/broker/control"
 	"weida/fuzz/powercut"
 	"weida/internal/admin/status"
+	"weida/internal/protocol/routing"
 	"weida/internal/testbed"
 	"weida/internal/testbed/tier"
 )
 
-const (
-	delayedCount = 1_000_000
+var (
+	delayedCount = flag.Int("delayed", 1_000_000, "the messages of TestMillionDelayedMessages")
 	// delayedFor leaves time for all steps before the messages are due. If they take longer, the test shows less.
-	delayedFor = 4 * time.Minute
+	delayedFor = flag.Duration("delayed-for", 4*time.Minute, "how long those messages wait")
 )
+
+// delayQueue has the messages until they are due.
+var delayQueue = routing.DelayQueue("later")
 
 // A million messages of a delayed exchange are due at one moment. They outlast a kill of their leader and a rolling
 // restart, and are restored into a second cluster. Each cluster then delivers each once, none early, in one term.
@@ -34,14 +39,16 @@ func TestMillionDelayedMessages(t *testing.T) {
 	source := start()
 	login, err := source.AddAMQPClient(source.ctx)
 	source.must(err)
-	due := time.Now().Add(delayedFor)
+	due := time.Now().Add(*delayedFor)
 	note := func(what string) { t.Logf("%s, %v before the due time", what, time.Until(due).Round(time.Second)) }
 	source.publishDelayed(login, due)
 	note("published")
 
-	leader := source.named(source.awaitJobs("all are stored", allPresent).Leader)
+	leader := source.named(source.awaitLive(delayQueue, "all are stored", allPresent).Leader)
 	source.kill(leader)
-	source.awaitJobs("another node leads", func(l *status.Live) bool { return allPresent(l) && l.Leader != leader.Name })
+	source.awaitLive(delayQueue, "another node leads", func(l *status.Live) bool {
+		return allPresent(l) && l.Leader != leader.Name
+	})
 	source.start(leader)
 	for _, x := range source.nodes {
 		source.within(hang, "the cluster is healthy", func() error { return source.command("status", "--wait", "healthy") })
@@ -64,12 +71,12 @@ func TestMillionDelayedMessages(t *testing.T) {
 	}
 }
 
-func allPresent(l *status.Live) bool { return l.Present() == delayedCount }
+func allPresent(l *status.Live) bool { return l.Present() == uint64(*delayedCount) }
 
-func (r *rig) awaitJobs(what string, holds func(*status.Live) bool) (live *status.Live) {
+func (r *rig) awaitLive(queue, what string, holds func(*status.Live) bool) (live *status.Live) {
 	r.t.Helper()
 	r.within(hang, what, func() error {
-		q, err := r.api().Get(r.ctx, control.KindQueue, "jobs")
+		q, err := r.api().Get(r.ctx, control.KindQueue, queue)
 		if err != nil {
 			return err
 		}
@@ -101,12 +108,12 @@ func (r *rig) publishDelayed(login *url.Userinfo, due time.Time) {
 	_, err := ch.QueueDeclare("jobs", true, false, false, false, nil)
 	r.must(errors.Join(err, ch.QueueBind("jobs", "", "later", false, nil), ch.Confirm(false)))
 	const window = 4096
-	confirms := make([]*amqp091.DeferredConfirmation, delayedCount)
-	for i := range delayedCount + window {
+	confirms := make([]*amqp091.DeferredConfirmation, *delayedCount)
+	for i := range *delayedCount + window {
 		if i >= window && !confirms[i-window].Wait() {
 			r.t.Fatal(errNoAck)
 		}
-		if i < delayedCount {
+		if i < *delayedCount {
 			confirms[i], err = ch.PublishWithDeferredConfirm("later", "", true, false, amqp091.Publishing{
 				Headers: amqp091.Table{"x-delay": time.Until(due).Milliseconds() + 1},
 				Body:    binary.BigEndian.AppendUint32(nil, uint32(i)),
@@ -123,8 +130,8 @@ func (r *rig) consumeDelayed(login *url.Userinfo, due time.Time) {
 	r.must(err)
 	var term uint64
 	var pause time.Duration
-	seen, last := make([]bool, delayedCount), due
-	for n := 1; n <= delayedCount; n++ {
+	seen, last := make([]bool, *delayedCount), due
+	for n := 1; n <= *delayedCount; n++ {
 		var d amqp091.Delivery
 		select {
 		case d = <-deliveries:
@@ -141,15 +148,16 @@ func (r *rig) consumeDelayed(login *url.Userinfo, due time.Time) {
 		pause = max(pause, time.Since(last))
 		last = time.Now()
 		if n == 1 {
-			term = r.awaitJobs("the queue has a leader", allPresent).Term
+			term = r.awaitLive("jobs", "the queue has a leader", func(*status.Live) bool { return true }).Term
 		}
 		if n%500 == 0 {
 			r.must(d.Ack(true))
 		}
 	}
 	r.t.Logf("all have arrived %v after the due time; the longest pause was %v", last.Sub(due), pause)
-	end := r.awaitJobs("the queue is empty", func(l *status.Live) bool { return l.Present() == 0 })
-	if end.Term != term || end.Accepted != delayedCount {
+	r.awaitLive(delayQueue, "the exchange is empty", func(l *status.Live) bool { return l.Present() == 0 })
+	end := r.awaitLive("jobs", "the queue is empty", func(l *status.Live) bool { return l.Present() == 0 })
+	if end.Term != term || end.Accepted != uint64(*delayedCount) {
 		r.t.Errorf("the term was %d, and the queue now has %+v", term, end)
 	}
 }

@@ -59,7 +59,8 @@ func (o *Bench) measureDue(ctx context.Context, r *runner.Run) error {
 	return cluster.WithTrial(ctx, r, cluster.Unscrubbed(), func(t *cluster.Trial) {
 		const day = 86_400_000
 		o.fillThroughExchange(t, func(i int) int { return day + i*53_398_117%day })
-		d.Waiting = o.measureIdle(t, o.messages)
+		d.Waiting = o.measureIdle(t, 0)
+		t.Do(func() error { return o.checkWaiting(t) })
 		c := t.Dial(0)
 		t.Do(func() error { return d.probe(t.Ctx, c) })
 		o.Due = d
@@ -68,6 +69,16 @@ func (o *Bench) measureDue(ctx context.Context, r *runner.Run) error {
 			r.AtMost("ms after their time for 99 % of the probes", 1000*d.Late99, 100)
 		}
 	})
+}
+
+// checkWaiting fails unless the exchange has all messages.
+func (o *Bench) checkWaiting(t *cluster.Trial) error {
+	e, err := t.Cluster.Admins[0].Get(t.Ctx, control.KindExchange, dueExchange)
+	if err != nil {
+		return err
+	}
+	return runner.FailIf(e.Live == nil || e.Live.Delayed != uint64(o.messages), "the exchange has %+v, want %d delayed "+
+		"messages", e.Live, o.messages)
 }
 
 // fillThroughExchange creates the exchange, and publishes messages with delays in milliseconds.

@@ -155,6 +155,7 @@ interface ExchangeSpec {
 }
 interface Exchange extends Resource<ExchangeSpec> {
   status: { phase: string; bindings: number; alternateStopped?: string };
+  live?: { delayed?: number; dead?: number; deadLetterTrouble?: string };
 }
 interface Binding {
   source: string; queue?: string; exchange?: string; key: string; createdBy?: string[]; routes: boolean; why?: string;

@@ -85,10 +85,10 @@ func (p Principal) SeesStatus() bool { return p.IsAdmin() || p.Role == RoleViewe
 func (p Principal) SeesConsumersOf(queue string) bool { return p.SeesStatus() || p.May(Admin, queue) }
 
 // May reports whether the principal may do the action with a queue of that name, whether or not the queue exists. No
-// client's permissions cover a node's queue for replies.
+// client's permissions cover a node's queue for replies, or the queue of a delayed exchange.
 func (p Principal) May(a Action, queue string) bool {
 	return p.IsAdmin() || p.Role == endpoint.RoleClient && p.Permissions.allow(a, queue) &&
-		(p.Key == ExchangeKey || !routing.IsReplyQueue(queue))
+		(p.Key == ExchangeKey || !routing.IsOwnQueue(queue))
 }
 
 // MayExchange is May for an exchange. Publish sends messages through it, Consume binds targets to it, and Admin creates

@@ -63,6 +63,7 @@ type consuming struct {
 	unflushed      subscriptionMarks           // they have settles that awaitSettles has not waited for
 	unsynced       subscriptionMarks           // they have credit that awaitCredit has not waited for
 	getsWithoutAck int                         // their deliveries have not ended
+	places         places
 	flow           credit.Flow
 	timer          *time.Timer // calls tick; nil before the flow's first deadline
 	timerDue       time.Time
@@ -92,6 +93,7 @@ func (con *consuming) consume(m *frame.BasicConsume, q *control.Queue, priority 
 		con.step(s.change(credit.Closed))
 		return err
 	}
+	server.o.Router.AwaitOwner(con.ctx, q.Metadata.Name)
 	con.start(s, m.NoWait)
 	con.rereadPolicy(s) // followPolicies could not see the consumer until now
 	return nil

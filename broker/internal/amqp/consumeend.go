@@ -73,7 +73,7 @@ func (con *consuming) returnDeliveries(list []*subscription) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), settleTimeout)
 	defer cancel()
-	con.settleAll(ctx, open, v)
+	con.settleAll(ctx, open, v, true)
 	for _, s := range list {
 		if !wait.For(ctx, s.closed) { // a delivery without acks may wait for the socket
 			_ = s.consumer.Withdraw(ctx) // this only begins it

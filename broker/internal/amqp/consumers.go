@@ -90,7 +90,7 @@ type settlement struct {
 func (s settlement) apply(con *consuming, rd *reading) {
 	rd.settle(s.deliveries, s.requeues)
 	con.noteSettled(s.deliveries)
-	con.settleAll(con.ctx, s.deliveries, s.verb)
+	con.settleAll(con.ctx, s.deliveries, s.verb, s.requeues)
 }
 
 // basicRecover requeues all unacknowledged deliveries at once, also in a transaction.

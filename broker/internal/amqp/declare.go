@@ -105,6 +105,7 @@ func (dec *declaring) queueDeclare(m *frame.QueueDeclare) error {
 			ok.Queue, n, err = s.Queue(ctx, m.Queue, rabbitspec.Queue{
 				Durable: m.Durable, AutoDelete: m.AutoDelete, Exclusive: m.Exclusive, Arguments: argumentsOf(m.Arguments),
 			})
+			dec.conn.server.o.Router.AwaitOwner(ctx, dec.conn.prefix+ok.Queue)
 		default:
 			ok.Queue = cmp.Or(m.Queue, dec.lastQueue)
 			n, err = s.InspectQueue(ctx, ok.Queue)

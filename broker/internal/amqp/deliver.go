@@ -45,7 +45,7 @@ var scratches = sync.Pool{New: func() any { return new(scratch) }}
 
 // deliver sends a consumer one delivery as soon as the limits allow it, or gives it back.
 func (con *consuming) deliver(s *subscription, d *client.Delivery) {
-	o := openDelivery{from: s, delivery: d, cost: costOf(d), priority: d.Priority(), noAck: s.noAck}
+	o := openDelivery{from: s, delivery: d, cost: costOf(d), priority: d.Priority(), timed: hadDueTime(d), noAck: s.noAck}
 	if !con.admit(o) {
 		con.conn.outgoing.Release(o.cost)
 		con.awaitTakeBack()

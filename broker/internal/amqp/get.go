@@ -139,7 +139,7 @@ func (con *consuming) pull(s *subscription, noAck bool) (answered bool, _ error)
 		con.getsWithoutAck++
 	}
 	con.mu.Unlock()
-	o := openDelivery{from: s, delivery: d, cost: costOf(d), priority: d.Priority(), noAck: noAck}
+	o := openDelivery{from: s, delivery: d, cost: costOf(d), priority: d.Priority(), timed: hadDueTime(d), noAck: noAck}
 	return con.sendDelivery(o, func(e envelope) frame.Method {
 		return &frame.BasicGetOk{
 			Redelivered: e.redelivered, Exchange: e.exchange, RoutingKey: e.key, MessageCount: count32(ready),

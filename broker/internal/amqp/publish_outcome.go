@@ -48,7 +48,7 @@ func (p *publication) cost() int64 {
 
 // refuse is answer for a message that was sent to no queue.
 func (p *publication) refuse(why *wire.Error) {
-	if why.Code == wire.Unroutable && why != exchange.ErrStopped {
+	if why.Code == wire.Unroutable && why != exchange.ErrStopped && why != exchange.ErrOutdated {
 		p.answer(nil)
 		return
 	}
@@ -94,7 +94,7 @@ func worstCopy(copies []wire.Copy) *wire.Copy {
 }
 
 // reportFailure closes the connection if a nack cannot describe the failure, or the client would get none. A full queue
-// and stopped bindings are the exceptions: a limit was asked for, and the status names the bindings.
+// and a missing route are the exceptions: a limit was asked for, and the status names stopped or outdated bindings.
 func (p *publication) reportFailure(c *wire.Copy) {
 	conn := p.ch.conn
 	if p.tx != nil && c.Answer != wire.TypeIndeterminate {

@@ -29,6 +29,15 @@ var unroutable = &wire.Error{Code: wire.Unroutable}
 
 // route gives a message its queues, or the refusal that is its outcome. An error is an exception.
 func (pub *publishing) route(p *publication) error {
+	err := pub.findQueues(p)
+	if err == nil && p.refused == nil && p.method.Mandatory {
+		p.refused = p.routed.RequireRoute()
+	}
+	return err
+}
+
+// findQueues is route for a message that is not mandatory.
+func (pub *publishing) findQueues(p *publication) error {
 	m, further, err := pub.describe(p.properties)
 	if err != nil {
 		return cmp.Or(pub.checkExchange(p.method.Exchange), err) // RabbitMQ checks in this order

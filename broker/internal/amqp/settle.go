@@ -1,10 +1,8 @@
 package amqp
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"slices"
 
 	"weida/broker/client"
 	"weida/internal/rabbitspec"
@@ -16,9 +14,11 @@ import (
 type openDelivery struct {
 	from     *subscription
 	delivery *client.Delivery
-	cost     int64 // see costOf
-	priority uint8 // the delivery forgets its headers when it is written
-	noAck    bool  // it is accepted when it is written
+	cost     int64  // see costOf
+	priority uint8  // the delivery forgets its headers when it is written
+	timed    bool   // see hadDueTime
+	place    uint64 // set by inQueueOrder
+	noAck    bool   // it is accepted when it is written
 }
 
 // rank returns the priority that counts in the delivery's queue.
@@ -55,18 +55,8 @@ func (s *Server) nackVerb(requeue bool) verb {
 }
 
 // settleAll settles those of some deliveries that came from a subscription.
-func (con *consuming) settleAll(ctx context.Context, taken unackedList, v verb) {
-	list := make([]openDelivery, 0, len(taken))
-	for i := range taken {
-		if taken[i].from != nil {
-			list = append(list, taken[i].openDelivery)
-		}
-	}
-	// A message that is requeued may be delivered again at once, so they must return in the order of their queue.
-	slices.SortFunc(list, func(a, b openDelivery) int {
-		return cmp.Or(cmp.Compare(a.from.uid, b.from.uid), cmp.Compare(b.rank(), a.rank()),
-			cmp.Compare(a.delivery.Offset, b.delivery.Offset))
-	})
+func (con *consuming) settleAll(ctx context.Context, taken unackedList, v verb, requeues bool) {
+	list := con.inQueueOrder(taken, requeues)
 	for i, o := range list {
 		if before := list[max(i, 1)-1].from; before.uid == o.from.uid && (before.tag == "") != (o.from.tag == "") {
 			_ = before.flush(ctx) // basic.get has a stream of its own; without an answer, only the order is lost

@@ -54,7 +54,13 @@ func (e *expirer) stop() {
 	}
 }
 
-// watch is engine.Options.Unused.
+// watchLifetime is engine.Options.Unused.
+func (m *Manager) watchLifetime(q *engine.Queue) {
+	m.expirer.watch(q)
+	m.owners.watch(q)
+}
+
+// watch makes sure that a goroutine waits for the end of a queue's lifetime.
 func (e *expirer) watch(q *engine.Queue) {
 	e.mu.Lock()
 	defer e.mu.Unlock()

@@ -10,6 +10,7 @@
 //   - startup opens the replicas that the node has at its start, and leaves idle ones dormant.
 //   - reconcilerRuntime and connectorRuntime carry out the decisions of the reconciler in package control.
 //   - [Movers] moves dead letters to their dead-letter queues, and back.
+//   - owners tells the registry which auto-delete queues have lost their last consumer.
 //   - expirer deletes the queues that have been unused for longer than their lifetime allows.
 //   - orphans removes the producer ids and subscriptions of deleted queues and connectors.
 //   - [Revocations] takes back the deliveries of clients that have lost their permission.
@@ -144,6 +145,7 @@ type Manager struct {
 	nodeLog    nodeLog
 	connectors *connectorRuntime
 	expirer    *expirer
+	owners     *owners
 	startup    *startup
 	endOpening func() // see raftstore.Host.BeginOpening
 
@@ -186,10 +188,11 @@ func New(c Config) (_ *Manager, err error) {
 		orphans: orphans{m.Registry, m.Queues, m.SharedIdentity()},
 	}
 	m.expirer = &expirer{registry: m.Registry, catchUp: m.CatchUp, held: c.Held}
+	m.owners = newOwners(m.Registry, m.Queues)
 	m.Revocations = newRevocations(m.Queues)
 	m.Replicas = &Replicas{
 		self: m.self, dir: c.Dir, store: c.Store, registry: m.Registry, queues: m.Queues, alone: m.Peers == nil,
-		version: m.versions.version, observe: c.Observe, moveDue: m.Movers.due, unused: m.expirer.watch,
+		version: m.versions.version, observe: c.Observe, moveDue: m.Movers.due, unused: m.watchLifetime,
 		clocks: m.Clocks, cluster: m.ID(),
 		changed: func(uid uint64) {
 			m.Registry.Wake(uid)
@@ -319,6 +322,8 @@ func (m *Manager) Start(l *endpoint.Listener) {
 	m.versions.start(m.tasks)
 	m.Movers.start()
 	m.expirer.start()
+	m.tasks.run(m.owners.run)
+	m.tasks.run(m.owners.review)
 	if m.Peers != nil {
 		m.Peers.start(l, m.Replicas.host)
 		m.tasks.run(m.Peers.pauses.Run)
@@ -358,7 +363,7 @@ func (m *Manager) queueOpened(uid uint64) {
 			m.Movers.due(q)
 		}
 		if _, unused := q.UntilUnused(); unused {
-			m.expirer.watch(q)
+			m.watchLifetime(q)
 		}
 	}
 	m.Replicas.changed(uid)

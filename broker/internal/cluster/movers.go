@@ -123,15 +123,17 @@ func (ms *Movers) serve(ctx context.Context, q *engine.Queue, term *engine.Leade
 	m := q.NewMover(port)
 	defer m.Close()
 	for ctx.Err() == nil {
-		wait, idle := m.Step(ctx)
+		pause, idle := m.Step(ctx)
 		var wake <-chan struct{} // new work does not shorten the wait after a failure
-		if idle {
-			wait, wake = moverLinger, t.wake
+		if rest := m.Rest(pause); idle {
+			pause, wake = moverLinger, t.wake
+		} else if rest < pause && wait.Sleep(ctx, rest) {
+			pause, wake = pause-rest, t.wake
 		}
 		select {
 		case job := <-t.jobs:
 			job(ctx, m)
-		case <-time.After(wait):
+		case <-time.After(pause):
 			if idle {
 				return
 			}

@@ -2,6 +2,7 @@ package exchange
 
 import (
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -185,7 +186,7 @@ func (b *backlog) refuseNewest(why func() *wire.Error, more func() bool) {
 		b.waiting = b.waiting[:last]
 	}
 	b.mu.Unlock()
-	for _, c := range refused {
+	for _, c := range slices.Backward(refused) {
 		c.refuse(why())
 	}
 }

@@ -6,17 +6,45 @@ import (
 	"time"
 
 	"weida/broker/client"
+	"weida/broker/control"
 	"weida/broker/internal/amqp/properties"
 	"weida/broker/wire"
+	"weida/internal/host/wait"
 	"weida/internal/protocol/schedule"
 )
 
-// A delayed exchange holds no message. Each copy that passes it is stored in its queue at once, and is scheduled there.
+// A message that asks a delayed exchange for a delay is scheduled in the queue of that exchange, whose mover routes it
+// when it is due. Below feature.DelayQueues it is routed at once, and each copy is scheduled in its own queue.
+
+// delayQueuePoll is the time between two looks for the queue of a new delayed exchange.
+const delayQueuePoll = 2 * time.Millisecond
 
 // delay is what differs in the copies that have passed a delayed exchange. It is zero if none does.
 type delay struct {
 	headers wire.Headers
 	length  time.Duration // 0 if the headers name a later time of day
+}
+
+// asksDelay reports whether a delayed exchange holds the message. readDelay refuses one with an invalid delay.
+func (m *Message) asksDelay() bool {
+	length, err := properties.Delay(m.message.Headers)
+	return length != 0 || err != nil
+}
+
+// routeHeld is route that waits for up to Patience while a delayed exchange has no queue yet.
+func (m *Message) routeHeld(find func(*control.State)) {
+	for began := time.Now(); ; {
+		m.awaitsQueue = false
+		m.route(find)
+		if m.outdated && !m.hasRoute() && m.router.follower.awaitElection() {
+			m.outdated = false
+			continue
+		}
+		if !m.awaitsQueue || time.Since(began) > Patience || m.router.follower.isSilent() ||
+			!wait.Sleep(m.router.ctx, delayQueuePoll) {
+			return
+		}
+	}
 }
 
 // readDelay sets m.delay if the message has passed a delayed exchange and asks it for a delay. The code of a refusal is
@@ -39,7 +67,9 @@ func (m *Message) readDelay() *wire.Error {
 		}
 	}
 	m.delay = delay{properties.Delayed(m.message.Headers, length), max(length, m.message.Delay)}
-	if at := schedule.In(m.message.Headers); schedule.Time(at) > m.router.o.Now().Add(m.delay.length).UnixMilli() {
+	if m.mayBeHeld {
+		m.delay.headers = m.delay.headers.With(schedule.HeaderHeld, schedule.Held(m.message.Headers, m.message.TTL))
+	} else if at := schedule.In(m.message.Headers); schedule.Time(at) > m.router.o.Now().Add(m.delay.length).UnixMilli() {
 		m.delay.headers = m.delay.headers.With(schedule.Header, at)
 		m.delay.length = 0
 	}
@@ -51,5 +81,8 @@ func (d *delay) apply(to *destination, m *client.Message) {
 	if to.delayed && d.headers != nil {
 		m.Headers = d.headers
 		m.Delay = d.length
+	}
+	if to.holds {
+		m.TTL = 0
 	}
 }

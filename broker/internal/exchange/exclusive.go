@@ -14,7 +14,7 @@ import (
 func (t *target) finish(c messageCopy, r client.Result, producerErr func() error) {
 	if r.Outcome != client.OK {
 		if why, ok := errors.AsType[*wire.Error](producerErr()); ok && t.unbinds(why.Code) {
-			c.refuse(why)
+			c.conclude(&client.Result{Outcome: client.Refused, Err: why}, r.Outcome == client.Refused)
 			return
 		}
 	}

@@ -7,12 +7,18 @@ import (
 	"weida/broker/control"
 	"weida/broker/internal/amqp/properties"
 	"weida/broker/wire"
+	"weida/internal/cluster/feature"
 	"weida/internal/protocol/routing"
 )
 
 // ErrStopped refuses a message that only stopped bindings would lead to a queue. It is shared, and must not be changed.
 var ErrStopped = &wire.Error{Code: wire.Unroutable, Detail: "The bindings that match the routing key are stopped, " +
 	"because no client that made them has the permissions; `weida status` names them"}
+
+// ErrOutdated refuses a message of a Sender that reaches no queue while the node's bindings may be old. It is shared,
+// and must not be changed.
+var ErrOutdated = &wire.Error{Code: wire.Unroutable, Detail: "The message reaches no queue by this node's bindings, " +
+	"and no leader of the control group confirms that those are current"}
 
 // Keys are the routing keys of a message. Each has at most routing.KeyMax bytes.
 type Keys struct {
@@ -24,70 +30,56 @@ type Keys struct {
 // ready.
 type finder struct {
 	version uint64
-	byUID   map[uint64]*destination
-	delayed map[uint64]*destination   // like byUID, for the queues that a message reaches through a delayed exchange
+	byWay   map[routing.Target]*destination
 	byName  map[string][]*destination // each list has one queue
 	routed  []routing.Target          // reused by each message
 }
 
 // update forgets the queues of an earlier version of the registry.
 func (f *finder) update(s *control.State) {
-	if f.byUID == nil {
-		f.byUID, f.byName = make(map[uint64]*destination), make(map[string][]*destination)
-		f.delayed = make(map[uint64]*destination)
+	if f.byWay == nil {
+		f.byWay, f.byName = make(map[routing.Target]*destination), make(map[string][]*destination)
 	}
 	if f.version != s.Version() {
 		f.version = s.Version()
-		clear(f.byUID)
-		clear(f.delayed)
+		clear(f.byWay)
 		clear(f.byName)
 	}
 }
 
 // route calls find with the registry. If find has deferred the routing, route does that without the registry's lock,
 // and calls find again.
-func (m *Message) route(keys Keys, find func(*control.State)) {
+func (m *Message) route(find func(*control.State)) {
 	for m.router.o.Read(find); m.deferral.Pending(); m.router.o.Read(find) {
-		table := properties.Table{Headers: m.message.Headers}
-		m.deferral.Run(routing.Message{
-			FurtherKeys: keys.Further, Header: table.Lookup, HeaderType: table.Type, Absent: m.router.isAbsent,
-		})
+		m.deferral.Run(m.readable())
 	}
 	m.deferral = routing.Deferral{}
 }
 
-// isAbsent reports whether the queue with a uid is exclusive to a node that is down. It takes the registry's lock.
-func (r *Router) isAbsent(uid uint64) (absent bool) {
-	r.o.Read(func(s *control.State) {
-		r.finder.update(s)
-		_, exists := s.QueueOf(uid)
-		absent = exists && r.finder.isAbsent(s, uid, r.o.Down)
-	})
-	return absent
+// readable returns what exchanges read of the message.
+func (m *Message) readable() routing.Message {
+	table := &properties.Table{Headers: m.message.Headers}
+	read := routing.Message{
+		Key: m.keys.First, FurtherKeys: m.keys.Further, Header: table.Lookup, HeaderType: table.Type,
+		HeaderBytes: table.Bytes(), Deferral: &m.deferral, Absent: m.avoids,
+	}
+	if m.mayBeHeld {
+		read.AsksDelay = m.asksDelay
+	}
+	return read
 }
 
-// isAbsent is Router.isAbsent for a queue that exists. Behind a hash, its kept copy would be the message's only one.
-func (f *finder) isAbsent(s *control.State, uid uint64, down func(fingerprint string) bool) bool {
-	q := f.destination(s, routing.Target{UID: uid})
-	return q.isExclusive() && down(q.exclusiveTo)
-}
-
-// route returns the queues that a message reaches from the exchange with a uid and a name. It is for the argument of
-// Message.route.
-func (f *finder) route(s *control.State, exchange uint64, name string, keys Keys, routed *Message) (
-	[]*destination, *wire.Error,
-) {
+// route returns the queues that a message reaches from its exchange. It is for the argument of Message.route.
+func (f *finder) route(s *control.State, routed *Message) ([]*destination, *wire.Error) {
 	f.update(s)
-	routes, table, key := control.RoutesOf(s), properties.Table{Headers: routed.message.Headers}, keys.First
+	routes, name, key := control.RoutesOf(s), routed.exchange, routed.keys.First
+	exchange, _ := routes.Exchange(name)
 	if routes.IsInternal(exchange) {
 		return nil, &wire.Error{Code: wire.NotAllowed, Detail: fmt.Sprintf(
 			"The exchange %.80q is internal, so only other exchanges and dead letters reach it", name)}
 	}
-	m := routing.Message{
-		Key: key, FurtherKeys: keys.Further, Header: table.Lookup, HeaderType: table.Type, HeaderBytes: table.Bytes(),
-		Deferral: &routed.deferral,
-	}
-	m.Absent = func(uid uint64) bool { return f.isAbsent(s, uid, routed.router.o.Down) }
+	routed.mayBeHeld = s.ClusterVersion() >= feature.DelayQueues
+	m := routed.readable()
 	var err error
 	switch f.routed, err = routes.RouteMessage(f.routed[:0], exchange, &m); {
 	case errors.Is(err, routing.ErrTooManyTargets):
@@ -97,27 +89,36 @@ func (f *finder) route(s *control.State, exchange uint64, name string, keys Keys
 	case len(f.routed) == 0 && routes.WouldRoute(exchange, &m):
 		return nil, ErrStopped
 	case len(f.routed) == 0:
-		return nil, &wire.Error{Code: wire.Unroutable, Detail: fmt.Sprintf(
-			"The routing key %q reaches no queue from the exchange %q", key, name)}
+		return nil, routed.unroutable()
 	}
 	list := make([]*destination, len(f.routed))
 	for i, t := range f.routed {
-		list[i] = f.destination(s, t)
+		if list[i] = f.destination(s, t); list[i] == nil {
+			routed.awaitsQueue = true
+			return nil, &wire.Error{Code: wire.NotReady, Detail: "Not stored: " + control.NoDelayQueue(t.Name)}
+		}
 	}
 	return list, nil
 }
 
+// destination returns nil for a delayed exchange that has no queue yet.
 func (f *finder) destination(s *control.State, t routing.Target) *destination {
-	known := f.byUID
-	if t.Delayed {
-		known = f.delayed
+	if d := f.byWay[t]; d != nil {
+		return d
 	}
-	if known[t.UID] == nil {
-		q, _ := s.QueueOf(t.UID) // a binding ends with its queue
-		known[t.UID] = newDestination(s, &q)
-		known[t.UID].delayed = t.Delayed
+	q, found := s.QueueOf(t.UID) // a binding ends with its queue
+	if t.Holds {
+		q, found = s.DelayQueue(t.Name)
 	}
-	return known[t.UID]
+	if !found {
+		return nil
+	}
+	d := newDestination(s, &q)
+	d.holds = t.Holds
+	d.delayed = t.Holds || t.Delayed
+	d.hashed = t.Hashed
+	f.byWay[t] = d
+	return d
 }
 
 // queue returns a list with the queue of a name, or nil if that is missing or being deleted. The list is shared.
@@ -127,7 +128,7 @@ func (f *finder) queue(s *control.State, name string) []*destination {
 		return list
 	}
 	q, ok := s.Queue(name)
-	if !ok || q.Metadata.DeletionTimestamp != 0 {
+	if !ok || q.Metadata.DeletionTimestamp != 0 || q.Spec.Delays {
 		return nil
 	}
 	list := []*destination{newDestination(s, &q)}
@@ -144,6 +145,9 @@ type destination struct {
 	zeroLimit   bool   // its maximum length or its time to live is 0
 	restoring   bool   // it takes no copies until a restore has loaded it
 	stream      bool
+	holds       bool   // it is the queue of a delayed exchange
+	hashed      bool   // the messages that have this destination have passed a hash
+	ownerless   bool   // it gets its copies, and does not count as a route
 	delayed     bool   // the messages that have this destination have passed a delayed exchange
 	exclusiveTo string // the fingerprint of the node of an exclusive queue; otherwise ""
 }
@@ -158,6 +162,7 @@ func newDestination(s *control.State, q *control.Queue) *destination {
 	d.zeroLimit = spec.Delivery.MaxLengthZero || spec.Delivery.MaxLengthBytesZero || spec.Delivery.TTLZero
 	d.restoring = spec.Restoring
 	d.stream = spec.Stream
+	d.ownerless = control.RoutesOf(s).IsOwnerless(q.Metadata.UID)
 	if spec.IsExclusive() {
 		node, _ := s.Node(spec.Lifetime.Exclusive.Node) // the queue ends with its node
 		d.exclusiveTo = node.Spec.Fingerprint

@@ -5,12 +5,16 @@ import (
 	"sync"
 	"time"
 
+	"weida/broker/control"
 	"weida/internal/host/wait"
 )
 
 // RoutesAge is how long a node routes by its registry after it has compared that with the control leader's. It is less
 // than the time for which a change of a binding waits for a silent node.
 const RoutesAge = time.Second
+
+// electionWait is how long after the leader was first asked a message without a route waits for the next leader.
+const electionWait = 5 * time.Second
 
 // follower keeps a node that was stopped, paused or cut off from routing by bindings that have changed meanwhile. It
 // asks the control leader only while messages arrive. While the leader answers neither this node nor one that it
@@ -25,13 +29,32 @@ type follower struct {
 	mu      sync.Mutex
 	current time.Time     // guarded by mu; the registry has every change from before this time
 	asking  chan struct{} // guarded by mu; closed when the leader has answered; nil if it is not being asked
+	asked   time.Time     // guarded by mu; when asking was made
 	silent  bool          // guarded by mu; the leader has not answered in time
 }
 
-// AwaitRoutes is called before a message that has arrived at the time now is routed from an exchange.
-func (r *Router) AwaitRoutes(exchange string, now time.Time) {
-	if !r.follower.await(now) {
+// AwaitRoutes is called before a message that has arrived at the time now is routed from an exchange. It reports whether
+// the bindings are current.
+func (r *Router) AwaitRoutes(exchange string, now time.Time) (current bool) {
+	if current = r.follower.await(now); !current {
 		r.outdated.add(exchange)
+	}
+	return current
+}
+
+// AwaitOwner waits briefly while the registry says that a queue is ownerless which a client has just declared or begun
+// to consume. The client's next publish then finds a route.
+func (r *Router) AwaitOwner(ctx context.Context, queue string) {
+	ownerless := func() (is bool) {
+		r.o.Read(func(s *control.State) {
+			if routes := control.RoutesOf(s); routes.HasOwnerless() {
+				q, _ := s.Queue(queue)
+				is = routes.IsOwnerless(q.Metadata.UID)
+			}
+		})
+		return is
+	}
+	for began := time.Now(); ownerless() && time.Since(began) < RoutesAge && wait.Sleep(ctx, time.Millisecond); {
 	}
 }
 
@@ -42,6 +65,7 @@ func (f *follower) await(now time.Time) (current bool) {
 	age := now.Sub(f.current)
 	if age > RoutesAge/2 && f.asking == nil {
 		f.asking = make(chan struct{})
+		f.asked = now
 		f.spawn(f.ask)
 	}
 	asking, silent := f.asking, f.silent
@@ -56,6 +80,14 @@ func (f *follower) await(now time.Time) (current bool) {
 	defer f.mu.Unlock()
 	f.silent = f.asking == asking
 	return false
+}
+
+// awaitElection is called after await has returned false. It reports whether a leader has answered since.
+func (f *follower) awaitElection() bool {
+	f.mu.Lock()
+	asking, left := f.asking, electionWait-time.Since(f.asked)
+	f.mu.Unlock()
+	return asking == nil || (left > 0 && wait.Within(asking, left))
 }
 
 // isSilent reports whether the control leader has not answered in time.

@@ -158,10 +158,12 @@ func (k *keeper) endWaitLocked(c messageCopy) bool {
 	return found
 }
 
-// settle takes the result of each copy that add has seen. It reports whether the copy's message still needs that.
-func (k *keeper) settle(c messageCopy, r *client.Result) bool {
+// settle takes the result of each copy that add has seen. It reports whether the copy's message still needs one, and
+// whether the queue then counts as unbound because it is given up.
+func (k *keeper) settle(c messageCopy, r *client.Result) (awaited, excused bool) {
 	failed := r.Outcome != client.OK && r.Outcome != client.BelowRequest
 	k.mu.Lock()
+	defer k.mu.Unlock()
 	a, waited := k.absent[c.queue().uid], k.endWaitLocked(c)
 	if !waited {
 		a.kept.Remove(a.places[c])
@@ -174,12 +176,7 @@ func (k *keeper) settle(c messageCopy, r *client.Result) bool {
 	if a != nil && !failed {
 		a.answers = true
 	}
-	excused := waited && failed && a.isGivenUp()
-	k.mu.Unlock()
-	if excused {
-		c.confirmMissed()
-	}
-	return waited && !excused
+	return waited, waited && failed && a.isGivenUp()
 }
 
 func (k *keeper) skip(uid uint64) (noted bool) {
@@ -197,6 +194,16 @@ func (k *keeper) state(uid uint64) (patient, givenUp bool) {
 	defer k.mu.Unlock()
 	a := k.absent[uid]
 	return a != nil && !a.refused && time.Since(a.lastDown) < returnTime, a.isGivenUp()
+}
+
+// absentees returns the uids of the queues that have or need a note.
+func (k *keeper) absentees() []uint64 {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if len(k.absent) == 0 {
+		return nil
+	}
+	return slices.Collect(maps.Keys(k.absent))
 }
 
 // isGivenUp reports whether the queue's connection is certain to be closed. a may be nil.

@@ -3,6 +3,7 @@ package exchange
 import (
 	"bytes"
 	"cmp"
+	"fmt"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -31,10 +32,19 @@ type Message struct {
 	producer string
 	numbered bool           // the message is a Sender's
 	message  client.Message // without a want, each copy asks for its queue's durability
+	exchange string         // "" for the default one
+	keys     Keys
+	outdated bool // the node's bindings may have been old when it was routed
 	delay    delay
 	queues   []*destination
 	deferral routing.Deferral
 	refusals map[uint64]*wire.Error // see Refuse
+
+	// A message that is routed again has the queues that have ended, and all that it has had; see rehash.go.
+	former, served []*destination
+
+	mayBeHeld   bool // the cluster has reached feature.DelayQueues
+	awaitsQueue bool // a delayed exchange on its way has no queue yet
 
 	results []wire.Copy // by the index in queues
 	left    atomic.Int32
@@ -53,6 +63,31 @@ func (m *Message) check(size uint64) *wire.Error {
 		}
 	}
 	return m.readDelay()
+}
+
+// RequireRoute refuses a message whose queues are all ownerless. It is for a publisher that wants to know of a message
+// without a route.
+func (m *Message) RequireRoute() *wire.Error {
+	if m.hasRoute() {
+		return nil
+	}
+	return m.unroutable()
+}
+
+func (m *Message) hasRoute() bool {
+	return slices.ContainsFunc(m.queues, func(q *destination) bool { return !q.ownerless })
+}
+
+// unroutable returns the refusal of a message that reaches no queue.
+func (m *Message) unroutable() *wire.Error {
+	switch {
+	case m.outdated && m.numbered:
+		return ErrOutdated
+	case m.outdated: // its publisher may allow wire.Unroutable
+		return &wire.Error{Code: wire.NoQuorum, Detail: ErrOutdated.Detail}
+	}
+	return &wire.Error{Code: wire.Unroutable, Detail: fmt.Sprintf(
+		"The routing key %q reaches no queue from the exchange %q", m.keys.First, m.exchange)}
 }
 
 // ImmediateQueues returns the uids of the queues that keep the message only if a consumer takes it at once.
@@ -123,6 +158,13 @@ func (m *Message) Refuse(uid uint64, why *wire.Error) {
 // Send calls done once, with a result for each queue. A queue that has refused its copy because it is being deleted
 // counts as unbound, so the results may be empty. done may be called from any goroutine, and must not block.
 func (m *Message) Send(body []byte, done func([]wire.Copy)) (opened int) {
+	if slices.ContainsFunc(m.queues, func(q *destination) bool { return q.hashed }) {
+		m.router.rehash()
+	}
+	return m.send(body, done)
+}
+
+func (m *Message) send(body []byte, done func([]wire.Copy)) (opened int) {
 	m.message.Bytes, m.done = body, done
 	if time.Since(m.began) > RoutesAge { // it has waited in a transaction
 		m.began = time.Now()
@@ -176,6 +218,9 @@ func (m *Message) answer() {
 
 // unbound reports whether a queue whose copy has failed counts as not bound.
 func (m *Message) unbound(q *destination, c *wire.Copy) bool {
+	if q.holds || c.Queue != q.name { // the latter is the result of another queue; see rehash.go
+		return false
+	}
 	if q.isExclusive() || m.numbered { // a Sender's client could not tell a deletion from a fault
 		return endsQueue(c.Code) || m.router.deleted(q.uid)
 	}
@@ -235,8 +280,19 @@ func (c messageCopy) refuse(why *wire.Error) {
 }
 
 // finish takes the result of a copy that Router.send has got.
-func (c messageCopy) finish(r *client.Result) {
-	if !c.queue().isExclusive() || c.router.keeper.settle(c, r) {
+func (c messageCopy) finish(r *client.Result) { c.conclude(r, r.Outcome == client.Refused) }
+
+// conclude is finish. unstored says that the copy has certainly not arrived.
+func (c messageCopy) conclude(r *client.Result, unstored bool) {
+	awaited, excused := true, false
+	if c.queue().isExclusive() {
+		awaited, excused = c.router.keeper.settle(c, r)
+	}
+	switch {
+	case unstored && c.hasLostQueue(r.Err) && c.routeAgain(awaited):
+	case excused:
+		c.confirmMissed()
+	case awaited:
 		c.report(r)
 	}
 }

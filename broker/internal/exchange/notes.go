@@ -2,8 +2,6 @@ package exchange
 
 import (
 	"context"
-	"maps"
-	"slices"
 	"time"
 
 	"weida/broker/control"
@@ -73,10 +71,7 @@ func (k *keeper) reportMissed() {
 
 // endAbsences moves the notes of the queues that lack no confirmed copy to cleared, unless they are still absent.
 func (k *keeper) endAbsences(cleared notes) {
-	k.mu.Lock()
-	uids := slices.Collect(maps.Keys(k.absent))
-	k.mu.Unlock()
-	for _, uid := range uids {
+	for _, uid := range k.absentees() {
 		deleted := k.router.deleted(uid)
 		k.mu.Lock()
 		a := k.absent[uid]

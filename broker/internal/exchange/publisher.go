@@ -73,20 +73,21 @@ func (p *Publisher) update(s *control.State) {
 
 // Route returns a message with its queues, or refuses it as a whole. It keeps nothing of f, and reads no body.
 func (p *Publisher) Route(f *wire.Publish) (*Message, *wire.Error) {
-	m := &Message{router: p.router, began: time.Now(), opened: p.opened}
+	m := &Message{router: p.router, began: time.Now(), opened: p.opened, exchange: p.open.Exchange}
 	key, refused := p.describe(&m.message, f)
 	if refused != nil {
 		return nil, refused
 	}
-	p.router.AwaitRoutes(p.open.Exchange, m.began)
-	m.route(Keys{First: key}, func(s *control.State) {
+	m.keys.First = key
+	m.outdated = !p.router.AwaitRoutes(p.open.Exchange, m.began)
+	m.routeHeld(func(s *control.State) {
 		p.update(s)
-		m.queues, refused = p.finder.route(s, p.exchange, p.open.Exchange, Keys{First: key}, m)
+		m.queues, refused = p.finder.route(s, m)
 	})
 	if refused != nil {
 		return nil, p.router.refuse(refused)
 	}
-	if refused := m.check(max(f.Length, uint64(len(f.Body)))); refused != nil {
+	if refused := cmp.Or(m.RequireRoute(), m.check(max(f.Length, uint64(len(f.Body))))); refused != nil {
 		return nil, refused
 	}
 	m.producer = p.producer

@@ -92,14 +92,12 @@ func (s Sender) ToExchange(ctx context.Context, exchange string, keys Keys, m *c
 	*Message, *wire.Error,
 ) {
 	routed := s.begin(exchange, m)
+	routed.keys = keys
 	var refused *wire.Error
-	find := func(state *control.State) {
-		uid, _ := control.RoutesOf(state).Exchange(exchange)
-		routed.queues, refused = s.router.finder.route(state, uid, exchange, keys, routed)
-	}
-	if routed.route(keys, find); refused != nil && refused.Code == wire.UnknownExchange {
+	find := func(state *control.State) { routed.queues, refused = s.router.finder.route(state, routed) }
+	if routed.routeHeld(find); refused != nil && refused.Code == wire.UnknownExchange {
 		current := s.catchUp(ctx)
-		if routed.route(keys, find); !current && refused != nil && refused.Code == wire.UnknownExchange {
+		if routed.routeHeld(find); !current && refused != nil && refused.Code == wire.UnknownExchange {
 			refused = cannotAsk("exchange", exchange)
 		}
 	}
@@ -113,8 +111,9 @@ func (s Sender) ToExchange(ctx context.Context, exchange string, keys Keys, m *c
 func (s Sender) begin(exchange string, m *client.Message) *Message {
 	routed := &Message{
 		router: s.router, began: time.Now(), opened: s.opened, producer: s.producer, numbered: true, message: *m,
+		exchange: exchange,
 	}
-	s.router.AwaitRoutes(exchange, routed.began)
+	routed.outdated = !s.router.AwaitRoutes(exchange, routed.began)
 	return routed
 }
 

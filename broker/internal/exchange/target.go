@@ -3,6 +3,7 @@ package exchange
 import (
 	"context"
 	"errors"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -33,6 +34,8 @@ type target struct {
 	queue   *destination
 	probing atomic.Bool // a probe of check is under way
 	turns   turns
+
+	refusing sync.Mutex // see refuseAll
 }
 
 // newTarget returns the target for a first copy, without that copy.
@@ -85,6 +88,9 @@ func (t *target) check(ctx context.Context, end context.CancelCauseFunc) time.Du
 	if exclusive {
 		patient, givenUp = t.router.keeper.state(t.queue.uid)
 	}
+	if exclusive && t.router.deleted(t.queue.uid) {
+		t.refuseAll(errGivenUp)
+	}
 	if patient {
 		t.renewPatience(now)
 	}
@@ -101,7 +107,7 @@ func (t *target) check(ctx context.Context, end context.CancelCauseFunc) time.Du
 	case left <= 0, givenUp:
 		t.refuseNew(t.unavailable())
 		end(errUnavailable)
-		t.refuseWaiting(t.unavailable())
+		t.refuseAll(t.unavailable())
 	case t.closeIfUnused(t.idle), exclusive && t.router.deleted(t.queue.uid) && t.closeIfUnused(0):
 		end(errUnused)
 	}
@@ -124,13 +130,13 @@ func (t *target) serve(ctx context.Context, end context.CancelCauseFunc) {
 	p, err := t.open(ctx, t.key.producer, patience)
 	if err != nil {
 		if why, ok := errors.AsType[*wire.Error](err); ok && ctx.Err() == nil && !isTransient(why) {
-			t.refuseWaiting(why)
+			t.refuseAll(why)
 		} else {
 			wait.Sleep(ctx, retryInterval)
 		}
 		return
 	}
-	for first := true; t.awaitCopy(ctx) && t.sendNext(ctx, p, first); first = false {
+	for first := true; t.awaitCopy(ctx) && t.awaitAnswer(ctx) && t.sendNext(ctx, p, first); first = false {
 	}
 	end(nil)
 	_ = p.Close(ctx) // it ends at once, because ctx has ended; its error repeats the results of the copies

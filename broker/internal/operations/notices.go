@@ -26,7 +26,7 @@ func (o *Node) addNotices(live *status.Live, q *engine.Queue) {
 	}
 	list := slices.Concat(
 		fullNotices(&k.Spec, q.Counts(), report.Unfit, bodies),
-		burstNotices(report.Bursts),
+		burstNotices(report.Bursts, k.Spec.Delays),
 		readerNotices(live.History),
 		restoringNotices(&k.Spec),
 		o.defaultsNotices(k.Metadata.Name),
@@ -98,10 +98,14 @@ var causes = map[traffic.Cause]struct{ reason, text string }{
 	traffic.SubscriberFull: {status.ReasonDropped, "that were copies of dead letters for another team's full quota"},
 }
 
-// burstNotices returns a notice for each cause of recent refusals or drops.
-func burstNotices(bursts []traffic.Burst) (list []status.Notice) {
+// burstNotices returns a notice for each cause of recent refusals or drops. delays says that the queue is that of a
+// delayed exchange.
+func burstNotices(bursts []traffic.Burst, delays bool) (list []status.Notice) {
 	for _, b := range bursts {
 		cause, state, verb := causes[b.Cause], "dropping messages", "deleted"
+		if delays && b.Cause == traffic.Overflowed {
+			cause.text = "that had no route when they were due"
+		}
 		if cause.reason == status.ReasonRefused {
 			state, verb = "refusing messages", "refused"
 		}

@@ -25,7 +25,7 @@ type queueRow struct {
 
 // isListed reports whether a queue exists for AMQP clients.
 func isListed(q *control.Queue) bool {
-	return q.Metadata.DeletionTimestamp == 0 && !routing.IsReplyQueue(q.Metadata.Name)
+	return q.Metadata.DeletionTimestamp == 0 && !routing.IsOwnQueue(q.Metadata.Name)
 }
 
 // visibleQueues returns the queues that the caller may see in the request's virtual host, or in all.

@@ -160,7 +160,7 @@ func (p *planner) chooseLogs() {
 	p.plan.Control = p.group(status.ControlName, uint64(registry.GroupID))
 	p.plan.Control.Loss = fmt.Sprintf("changes to queues, connectors, clients and nodes after entry %d",
 		p.plan.Control.kept().Index)
-	for _, q := range p.state.Queues() {
+	for _, q := range p.state.AllQueues() {
 		if q.Status.Destroying {
 			continue
 		}

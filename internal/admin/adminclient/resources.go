@@ -39,7 +39,7 @@ type Resource struct {
 	Spec     json.RawMessage  `json:"spec"`
 	Status   control.Status   `json:"status"`
 
-	Live     *status.Live              `json:"-"`        // of a queue whose leader answers
+	Live     *status.Live              `json:"-"`        // of a queue or a delayed exchange whose leader answers
 	Leader   string                    `json:"-"`        // of a queue: the node's name, or "" if it is unknown
 	Activity *status.ConnectorActivity `json:"activity"` // of a connector to another broker
 
@@ -56,7 +56,7 @@ func (r *Resource) UnmarshalJSON(b []byte) error {
 		return err
 	}
 	r.keep(b)
-	if r.Kind != control.KindQueue {
+	if r.Kind != control.KindQueue && r.Kind != control.KindExchange {
 		return nil
 	}
 	var queue struct {
@@ -152,6 +152,7 @@ func (c *Client) Get(ctx context.Context, kind control.Kind, name string) (*Reso
 type ListOptions struct {
 	Local   bool // ask no other node, so live is set only for what this node serves
 	Current bool // refuse unless this node has caught up with the control group's leader
+	Delays  bool // also list the queues of delayed exchanges
 }
 
 // List reads all resources of a kind, sorted by name.
@@ -176,7 +177,7 @@ func (c *Client) ListWith(ctx context.Context, kind control.Kind, o ListOptions)
 func (o ListOptions) query() url.Values {
 	q := url.Values{"limit": {strconv.Itoa(pageSize)}}
 	set(q, "local", o.Local)
-	return set(q, "current", o.Current)
+	return set(set(q, "delays", o.Delays), "current", o.Current)
 }
 
 // listPage is one page of a list.

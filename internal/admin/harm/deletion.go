@@ -71,6 +71,20 @@ func (r *removal) deleteQueue(q *control.Queue, drain *control.Duration) {
 	r.removeBindings(slices.Collect(r.routes.To(q.Metadata.UID, "", "")))
 }
 
+// deleteDelayed judges the loss of the messages that wait in an exchange which a user deletes.
+func (j *judge) deleteDelayed(exchange string) {
+	q, exists := j.State.Queue(routing.DelayQueue(exchange))
+	if !exists || !q.Spec.Delays || q.Metadata.DeletionTimestamp != 0 {
+		return
+	}
+	switch live := j.Live(&q); {
+	case live == nil:
+		j.harm(status.HarmMessages, "this deletes its delayed messages; their queue's leader gives no count")
+	case live.Present() > 0:
+		j.harm(status.HarmMessages, "this deletes the delayed messages in it: %s", countOfMessages(live.Present()))
+	}
+}
+
 func (r *removal) deleteExchange(e *control.Exchange) {
 	name, uid := e.Metadata.Name, e.Metadata.UID
 	r.deleted[uid] = true

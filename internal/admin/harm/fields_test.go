@@ -106,6 +106,7 @@ var effects = map[control.Kind]map[string]effect{
 		"history.age":       can(status.HarmHistory, `{"history":{"age":"1h"}}`, `{}`),
 		"history.bytes":     can(status.HarmHistory, `{"history":{"bytes":9000}}`, `{"history":{"bytes":8000}}`),
 		"stream":            fixed,
+		"delays":            fixed,
 		"restoring":         cannot("it only makes clients wait"),
 		"omitDeliveryCount": cannot("it only leaves out a header"),
 		"ignoredArguments":  record,

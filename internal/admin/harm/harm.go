@@ -87,6 +87,7 @@ func (j *judge) mutation(m *control.Mutation, dependents Fate) {
 	case control.KindExchange:
 		e, exists := j.State.Exchange(m.Name)
 		if exists && m.Verb == control.Delete {
+			j.deleteDelayed(m.Name)
 			newRemoval(j).deleteExchange(&e)
 		} else if exists && m.Verb == control.Apply {
 			j.exchange(&e, m.Exchange)

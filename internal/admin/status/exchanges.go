@@ -5,6 +5,9 @@ import "weida/broker/control"
 // Exchange is an exchange as the API returns it.
 type Exchange struct {
 	control.Exchange
+	// Live is the state of the queue of a delayed exchange. Its delayed messages are not due yet, its dead ones wait for
+	// a target, and its dropped ones had no route. It is nil if no node answers for that queue.
+	Live    *Live `json:"live,omitempty"`
 	Changed *bool `json:"changed,omitempty"` // of a mutation's answer
 	DryRun  *bool `json:"dryRun,omitempty"`  // set in the response to a dry run
 	// Warnings, of a mutation's answer, say which messages and bindings it loses.

@@ -82,11 +82,18 @@ func newSums() Sums {
 // SumQueues adds up queues. live returns the state of a queue by its uid, or false if the node does not serve it.
 func SumQueues(queues []control.Queue, live func(uid uint64) (Live, bool)) Sums {
 	s := newSums()
-	s.Count = len(queues)
 	for i := range queues {
-		s.Phases[queues[i].Status.Phase]++
-		if l, ok := live(queues[i].Metadata.UID); ok {
+		l, served := live(queues[i].Metadata.UID)
+		if served {
 			s.add(l)
+		}
+		if queues[i].Spec.Delays { // only its messages count
+			continue
+		}
+		s.Count++
+		s.Phases[queues[i].Status.Phase]++
+		if served {
+			s.Served++
 		}
 	}
 	return s
@@ -103,7 +110,6 @@ func SumConnectors(connectors []control.Connector) Sums {
 }
 
 func (s *Sums) add(l Live) {
-	s.Served++
 	if TakesNoMessages(&l) {
 		s.Troubled++
 	}

@@ -92,6 +92,15 @@ func (s *Presenter) Queue(q *control.Queue) *Queue {
 	return out
 }
 
+// Exchange returns an exchange as the API shows it. queue is that of a delayed exchange, or nil.
+func (s *Presenter) Exchange(e *control.Exchange, queue *control.Queue) *Exchange {
+	out := &Exchange{Exchange: *e}
+	if queue != nil {
+		out.Live = s.Queue(queue).Live
+	}
+	return out
+}
+
 // fileProtocol is the protocol of the connectors that use no other broker.
 const fileProtocol = "file"
 

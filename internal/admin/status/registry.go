@@ -34,7 +34,7 @@ type Registry struct {
 func RegistryOf(s *control.State, clients []control.Client) Registry {
 	r := Registry{
 		Version: s.Version(), ClusterVersion: s.ClusterVersion(), Placement: s.PlacementPolicy(), Restoring: s.Restoring(),
-		Nodes: s.Nodes(), Queues: s.Queues(), Connectors: s.Connectors(), Clients: clients, Exchanges: s.Exchanges(),
+		Nodes: s.Nodes(), Queues: s.AllQueues(), Connectors: s.Connectors(), Clients: clients, Exchanges: s.Exchanges(),
 		QueueDefaults: s.QueueDefaults(), Quotas: countedQuotas(s), Issuers: s.Issuers(), Definitions: s.Definitions(),
 	}
 	slices.SortFunc(r.Nodes, func(a, b control.Node) int { return cmp.Compare(a.Metadata.Name, b.Metadata.Name) })

@@ -8,6 +8,7 @@ import (
 
 	"weida/broker/control"
 	"weida/internal/host/slowlock"
+	"weida/internal/protocol/routing"
 )
 
 const (
@@ -109,12 +110,14 @@ func (s *Sampler) recent(gather func() (*Cluster, Health, Counters)) *sample {
 func newSample(k *Cluster, at time.Time, before *sample) *sample {
 	n := len(k.Registry.Queues)
 	s := &sample{at: at, rows: make([]sampledRow, 0, n), passed: make(map[uint64]passed, n)}
-	s.overview.QueueCount = n
 	totals := &s.overview.Totals
 	if before != nil && at.Sub(before.until) <= rateGapMax {
 		totals.Rates = new(Rates)
 	}
 	for _, v := range k.views()[1:] {
+		if v.queue.Spec.Delays {
+			continue
+		}
 		name := v.queue.Metadata.Name
 		row := sampledRow{QueueRow: QueueRow{Name: name, Replicas: v.factor}, uid: v.id, folded: strings.ToLower(name)}
 		row.Stream = v.queue.Spec.Stream
@@ -134,6 +137,7 @@ func newSample(k *Cluster, at time.Time, before *sample) *sample {
 		}
 		s.rows = append(s.rows, row)
 	}
+	s.overview.QueueCount = len(s.rows)
 	return s
 }
 
@@ -202,7 +206,8 @@ func (s *sample) addHealth(k *Cluster, own Health) {
 		}
 	}
 	for _, n := range status.Notices {
-		if n.Reason != ReasonDeadLetters && n.Reason != ReasonDataLoss { // listed above, or in the queue's row
+		hasRow := !strings.HasPrefix(n.Object, QueueGroup(routing.DelayQueuePrefix))
+		if !hasRow || (n.Reason != ReasonDeadLetters && n.Reason != ReasonDataLoss) { // listed above, or in the queue's row
 			s.addProblem(n.Object, strings.ToLower(n.State), n.Reason+": "+n.Message, "")
 		}
 	}

@@ -185,6 +185,12 @@ const (
 	ComputedPolicies = 12
 	// BindsByPublish lets a user of RabbitMQ bind what its permission write covers.
 	BindsByPublish = 12
+	// DelayQueues lets a delayed exchange keep its messages in a queue of its own, and route them when they are due.
+	DelayQueues = 12
+	// OwedMessages lets a queue record the targets for which a dead message still waits.
+	OwedMessages = 12
+	// OwnerlessQueues lets the registry name the auto-delete queues that have lost their last consumer.
+	OwnerlessQueues = 12
 )
 
 // Revocations lets the registry record the secrets that were revoked.

@@ -110,6 +110,7 @@ type listing struct {
 	exchanges []listedExchange
 	bindings  []binding
 	closed    []uint64
+	ownerless []uint64
 }
 
 type listedExchange struct {
@@ -128,6 +129,8 @@ func (t *Table) listFrom(start *vertex) *listing {
 			pending = append(pending, v)
 		case v.closed:
 			list.closed = append(list.closed, v.UID)
+		case t.ownerless[v.UID]:
+			list.ownerless = append(list.ownerless, v.UID)
 		}
 	}
 	for visit(start); len(pending) > 0; pending = pending[1:] {
@@ -154,6 +157,9 @@ func (list *listing) build() *Table {
 	}
 	for _, uid := range list.closed {
 		t.CloseQueue(uid)
+	}
+	for _, uid := range list.ownerless {
+		t.SetOwnerless(uid, true)
 	}
 	return t
 }

@@ -98,9 +98,9 @@ func (t *Table) appendMatches(ids []uint32, v *vertex, among *matcher, m *Messag
 }
 
 // leadsOnlyToAbsent reports whether a message would get from the target of a hashing exchange to some queues, and all
-// of them are absent.
+// of them are absent or ownerless.
 func (t *Table) leadsOnlyToAbsent(source *vertex, target uint32, m *Message) (only bool) {
-	if m.Absent == nil {
+	if m.Absent == nil && !t.HasOwnerless() {
 		return false
 	}
 	seen := idSet{size: len(t.vertices.items)}
@@ -110,9 +110,11 @@ func (t *Table) leadsOnlyToAbsent(source *vertex, target uint32, m *Message) (on
 		pending = pending[:len(pending)-1]
 		switch {
 		case v.closed || !seen.add(v.id):
+		case m.stopsAt(v):
+			return false
 		case v.Exchange:
 			pending = t.appendPossible(pending, v, m)
-		case !m.Absent(v.UID):
+		case !t.ownerless[v.UID] && (m.Absent == nil || !m.Absent(v.UID)):
 			return false
 		default:
 			only = true
@@ -133,7 +135,7 @@ func (t *Table) appendPossible(ids []uint32, v *vertex, m *Message) []uint32 {
 		ids = v.matcher.appendMatches(ids, m)
 		ids = v.suspended.appendMatches(ids, m)
 	}
-	if alternate := t.exchanges[v.Alternate]; alternate != nil && !slices.ContainsFunc(ids[before:], t.isOpen) {
+	if alternate := t.exchanges[v.Alternate]; alternate != nil && !slices.ContainsFunc(ids[before:], t.isRoute) {
 		ids = append(ids, alternate.id)
 	}
 	return ids

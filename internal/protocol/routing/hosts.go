@@ -10,6 +10,8 @@ const (
 	HostDefinition = "vhost"
 	// ReplyQueuePrefix begins the name of a node's queue for direct reply-to, which is in no virtual host.
 	ReplyQueuePrefix = "amq.replies-"
+	// DelayQueuePrefix begins the name of the queue in which a delayed exchange keeps its messages.
+	DelayQueuePrefix = "amq.delayed:"
 )
 
 // HostsOverlap reports whether a name can be in both of two virtual hosts, as with "shop" and "/shop", or "a" and
@@ -25,6 +27,15 @@ func IsReplyQueue(name string) bool {
 	id, found := strings.CutPrefix(name, ReplyQueuePrefix)
 	return found && len(id) >= 26 && strings.Trim(id, "ABCDEFGHIJKLMNOPQRSTUVWXYZ234567") == ""
 }
+
+// DelayQueue returns the name of the queue of a delayed exchange.
+func DelayQueue(exchange string) string { return DelayQueuePrefix + exchange }
+
+// IsDelayQueue reports whether a name is one of DelayQueue.
+func IsDelayQueue(name string) bool { return strings.HasPrefix(name, DelayQueuePrefix) }
+
+// IsOwnQueue reports whether a name is that of a queue which the cluster keeps for itself.
+func IsOwnQueue(name string) bool { return IsReplyQueue(name) || IsDelayQueue(name) }
 
 // StandardExchanges are those that every virtual host has without a declare.
 var StandardExchanges = map[string]Type{

@@ -13,7 +13,9 @@ type Message struct {
 	HeaderType func(name string) ValueType
 	// HeaderBytes is the size of what the first call of Header has to decode.
 	HeaderBytes int
-	// Absent, unless it is nil, reports whether the queue with a uid may have ended. A hash then prefers the others.
+	// AsksDelay, unless it is nil, reports whether a delayed exchange holds the message instead of routing it.
+	AsksDelay func() bool
+	// Absent, unless it is nil, reports whether a hash should prefer the others to the queue with a uid.
 	Absent func(uid uint64) bool
 	// Deferral, unless it is nil, takes over the routing if that needs more than a few steps.
 	Deferral *Deferral
@@ -21,6 +23,9 @@ type Message struct {
 	limited bool // the walk under way may take only stepsMax steps
 	steps   int
 }
+
+// stopsAt reports whether an exchange holds the message.
+func (m *Message) stopsAt(v *vertex) bool { return v.Delayed && m.AsksDelay != nil && m.AsksDelay() }
 
 // HeaderFurtherKeys is the header in which a stored message keeps its further keys, for its dead letters.
 const HeaderFurtherKeys = "weida-further-keys"

@@ -52,6 +52,9 @@ func (t *Table) appendOpen(dst, targets []Target) []Target {
 	return dst
 }
 
+// viaHash marks a pending id whose way has passed an exchange that hashes.
+const viaHash = 1 << 31
+
 func (t *Table) route(dst []Target, start *vertex, m *Message) ([]Target, error) {
 	before := len(dst)
 	seen := idSet{size: len(t.vertices.items)}
@@ -63,22 +66,39 @@ func (t *Table) route(dst []Target, start *vertex, m *Message) ([]Target, error)
 			behindDelay = nil
 			delayed = true
 		}
-		v := t.vertices.items[pending[len(pending)-1]]
+		id := pending[len(pending)-1]
 		pending = pending[:len(pending)-1]
-		switch {
-		case v.closed || !seen.add(v.id):
-		case v.Delayed && !delayed:
-			behindDelay = t.appendNext(behindDelay, v, m, false)
-		case v.Exchange:
-			pending = t.appendNext(pending, v, m, false)
+		v, hashed := t.vertices.items[id&^viaHash], id&viaHash != 0
+		if v.closed || !seen.add(v.id) {
+			continue
+		}
+		switch passes := v.Exchange && !m.stopsAt(v); {
+		case passes && v.Delayed && !delayed:
+			behindDelay = t.appendMarked(behindDelay, v, m, hashed)
+		case passes:
+			pending = t.appendMarked(pending, v, m, hashed)
 		case len(dst)-before == TargetsMax:
 			return dst[:before], ErrTooManyTargets
 		default:
-			dst = append(dst, Target{v.Name, v.UID, delayed})
+			dst = append(dst, Target{
+				Name: v.Name, UID: v.UID, Holds: v.Exchange, Delayed: delayed, Hashed: hashed, Ownerless: t.ownerless[v.UID],
+			})
 		}
 	}
 	slices.SortFunc(dst[before:], func(a, b Target) int { return cmp.Compare(a.UID, b.UID) })
 	return dst, nil
+}
+
+// appendMarked is appendNext that sets viaHash. hashed says that the way to the exchange has passed a hash.
+func (t *Table) appendMarked(ids []uint32, v *vertex, m *Message, hashed bool) []uint32 {
+	before := len(ids)
+	ids = t.appendNext(ids, v, m, false)
+	if hashed || v.matcher.typ.Hashes() {
+		for i := before; i < len(ids); i++ {
+			ids[i] |= viaHash
+		}
+	}
+	return ids
 }
 
 // appendNext appends the ids to which an exchange passes a message. With stopped, it includes the stopped routes.
@@ -93,7 +113,7 @@ func (t *Table) appendNext(ids []uint32, v *vertex, m *Message, stopped bool) []
 	}
 	routing := len(ids)
 	ids = t.appendMatches(ids, v, v.suspended, m)
-	matched := slices.ContainsFunc(ids[before:], t.isOpen)
+	matched := slices.ContainsFunc(ids[before:], t.isRoute)
 	if !stopped {
 		ids = ids[:routing]
 	}
@@ -104,6 +124,10 @@ func (t *Table) appendNext(ids []uint32, v *vertex, m *Message, stopped bool) []
 }
 
 func (t *Table) isOpen(id uint32) bool { return !t.vertices.items[id].closed }
+
+func (t *Table) isRoute(id uint32) bool {
+	return t.isOpen(id) && !t.ownerless[t.vertices.items[id].UID]
+}
 
 // WouldRoute reports whether a message would reach a queue if no route were stopped. RouteMessage must accept the
 // arguments.
@@ -124,7 +148,7 @@ func (t *Table) wouldRoute(exchange uint64, m *Message) bool {
 		pending = pending[:len(pending)-1]
 		switch {
 		case v.closed || !seen.add(v.id):
-		case !v.Exchange:
+		case !v.Exchange || m.stopsAt(v):
 			return true
 		default:
 			pending = t.appendNext(pending, v, m, true)
@@ -153,7 +177,7 @@ func (t *Table) matchesNothing(exchange uint64, m *Message) bool {
 		v := t.vertices.items[pending[len(pending)-1]]
 		pending = pending[:len(pending)-1]
 		switch {
-		case v.closed || !v.Exchange || v.Alternate != "" && t.exchanges[v.Alternate] == nil:
+		case v.closed || !v.Exchange || m.stopsAt(v) || v.Alternate != "" && t.exchanges[v.Alternate] == nil:
 			return false
 		case seen.add(v.id):
 			pending = t.appendNext(pending, v, m, true)

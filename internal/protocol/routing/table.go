@@ -6,6 +6,7 @@ package routing
 import (
 	"cmp"
 	"iter"
+	"maps"
 	"slices"
 	"strings"
 
@@ -31,9 +32,16 @@ const (
 
 // Target is a queue that a message reaches.
 type Target struct {
-	Name    string
-	UID     uint64
-	Delayed bool // every way to the queue passes a delayed exchange
+	Name string
+	UID  uint64
+	// Holds says that the target is no queue, but a delayed exchange that holds the message.
+	Holds bool
+	// Delayed says that every way to the queue passes a delayed exchange which has not held the message.
+	Delayed bool
+	// Hashed says that the way to the queue passes an exchange that hashes.
+	Hashed bool
+	// Ownerless says that the queue gets its copy, and does not count as a route.
+	Ownerless bool
 }
 
 // End is the source or the target of a binding. No queue has the uid of an exchange.
@@ -75,6 +83,7 @@ type Table struct {
 	byUID     map[uint64]*vertex // all exchanges, and the queues that were ever bound
 	vertices  slab[*vertex]      // by vertex.id
 	bindings  int
+	ownerless map[uint64]bool // the uids of queues, bound or not
 	copies    copies
 }
 
@@ -229,9 +238,32 @@ func (t *Table) CloseQueue(uid uint64) bool {
 	return v != nil
 }
 
+// SetOwnerless says whether the owner of a queue is gone. Such a queue still gets its copies, but a hash prefers the
+// others, and it keeps no message from an alternate exchange.
+func (t *Table) SetOwnerless(uid uint64, ownerless bool) {
+	if !ownerless {
+		delete(t.ownerless, uid)
+		return
+	}
+	if t.ownerless == nil {
+		t.ownerless = make(map[uint64]bool)
+	}
+	t.ownerless[uid] = true
+}
+
+// IsOwnerless returns what SetOwnerless has set.
+func (t *Table) IsOwnerless(uid uint64) bool { return t.ownerless[uid] }
+
+// HasOwnerless reports whether any queue is ownerless.
+func (t *Table) HasOwnerless() bool { return len(t.ownerless) > 0 }
+
+// Ownerless returns the uids of the ownerless queues in rising order.
+func (t *Table) Ownerless() []uint64 { return slices.Sorted(maps.Keys(t.ownerless)) }
+
 // Remove deletes an exchange or a queue with all its bindings. It returns the other exchanges that have lost a binding,
 // in order of name.
 func (t *Table) Remove(uid uint64) (sources []End) {
+	delete(t.ownerless, uid)
 	v := t.byUID[uid]
 	if v == nil {
 		return nil

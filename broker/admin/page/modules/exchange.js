@@ -88,12 +88,15 @@ function show(view, exchange) {
   const { type, autoDelete, internal, alternateExchange, ignoredArguments } = exchange.spec;
   const { delayed, hashHeader, hashProperty } = exchange.spec;
   const { alternateStopped } = exchange.status;
+  const waiting = (exchange.live?.delayed ?? 0) + (exchange.live?.dead ?? 0);
   render(byId("exchange-notices"),
     alternateExchange && el(alternateStopped ? "p.notice.warn" : "p", "What no binding matches goes to ",
       exchangeLink(alternateExchange), alternateStopped ? `, but that is stopped: ${alternateStopped}.` : "."),
     hashHeader && el("p", "It hashes the header ", el("code.key", hashHeader), "."),
     hashProperty && el("p", "It hashes the property ", el("code.key", hashProperty), "."),
     delayed && el("p", "A message waits for the milliseconds in its header ", el("code.key", "x-delay"), "."),
+    exchange.live && el("p", `It holds ${format.counted(waiting, "message")}.`),
+    exchange.live?.deadLetterTrouble && el("p.notice.warn", exchange.live.deadLetterTrouble),
     ignoredArguments && el("p.soft", "AMQP arguments without effect: ", ignoredArguments));
   const traits = [type, delayed && "delayed", autoDelete && "auto-delete", internal && "internal"];
   render(byId("exchange-type"), badge(traits.filter(Boolean).join(", "), "soft"));

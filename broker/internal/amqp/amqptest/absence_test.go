@@ -366,6 +366,7 @@ func TestCopiesBeyondTheBoundCloseTheSubscriber(t *testing.T) {
 			a.wantEvents(1, 11)
 			large := amqp091.Publishing{Body: make([]byte, 1<<20)}
 			quiet := a.subscribe(a.bystander, "unused")
+			time.Sleep(5 * time.Second) // until the links are back, the two pauses would count as one
 			a.pause(7*time.Second, func() {
 				for n := range 10 {
 					confirm, err := a.p.PublishWithDeferredConfirm("events", "", false, false, large)

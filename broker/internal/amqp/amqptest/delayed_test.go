@@ -79,15 +79,18 @@ func delayTypes(h hostRig) {
 			h.T.Errorf("%v becomes %v", v, d.Headers)
 		}
 	}
-	p.await(p.begin("later", "unbound", delayedBy(0, 5000)), true)
-	if returned := receive(h.rig, p.returns); returned.Headers["x-delay"] != int32(5000) {
-		h.T.Errorf("the return has %v", returned.Headers)
+	p.store("later", "unbound", delayedBy(0, 50))
+	p.store("later", "events", delayedBy(0, 50))
+	if n := h.Live(h.prefix + "events").In; n != 0 {
+		h.T.Error("the stream has its message early")
 	}
+	h.Until("the stream has its message, and the other is counted", func() bool {
+		return h.Live(h.prefix+"events").In == 1 && h.delaysOf("later").Dropped == 1
+	})
 	p.store("", "q", delayedBy(7, "ignored"))
 	h.expectAt(deliveries, 7, time.Now())
 	h.publisher(h.conn).wantException("later", "q", delayedBy(0, "soon"), 406, "a number of milliseconds")
 	h.publisher(h.conn).wantException("later", "q", delayedBy(0, 1e30), 406, "ten years")
-	h.publisher(h.conn).wantException("later", "events", delayedBy(0, 1), 406, "cannot delay")
 	if live := h.Live(h.prefix + "q"); live.In != 14 {
 		h.T.Errorf("a refused message is stored: %+v", live)
 	}
@@ -167,8 +170,8 @@ func delayedChains(h hostRig) {
 		}
 	}
 	h.expectAt(h.subscribe(h.ch, "behind"), 0, began.Add(time.Second))
+	h.expectAt(h.subscribe(h.ch, "both"), 0, began.Add(time.Second)) // the second publish, as it were
 	h.expectAt(h.subscribe(h.ch, "rest"), 1, began.Add(2*time.Second))
-	h.wantNoneReady(h.ch, "both")
 }
 
 // A dead letter is delayed once. Those with and without a delay share a target, whose time to live is shorter.
@@ -229,9 +232,8 @@ func delayedNatively(h hostRig) {
 	due := time.Now().Add(3 * time.Second)
 	headers := wire.Headers{{Key: "x-delay", Value: "3000"}}
 	h.Publish(p, client.Message{Bytes: []byte("0"), RoutingKey: "q", Headers: headers})
-	stored := h.storedIn(h.prefix + "q")[0]
-	if s := stored.state; s.Delay.Round(time.Second) != 3*time.Second || s.TTL.Round(time.Second) != 4*time.Second {
-		h.T.Errorf("a peek shows %+v", s)
+	if live := h.delaysOf("later"); live.Delayed != 1 || h.Live(h.prefix+"q").In != 0 {
+		h.T.Errorf("the exchange shows %+v", live)
 	}
 	if d := h.expectAt(h.subscribe(h.ch, "q"), 0, due); d.Headers["x-delay"] != "-3000" {
 		h.T.Errorf("the headers are %v", d.Headers)

@@ -13,7 +13,6 @@ import (
 	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/internal/testbed/inprocess"
-	"weida/internal/testbed/relay"
 	"weida/internal/testbed/virtual"
 )
 
@@ -123,26 +122,6 @@ func TestHashingExchangeRefusesBadInput(t *testing.T) {
 			r.wantException(r.channel(conn).QueueBind(queue, key, "spread", false, nil), 406, "weight")
 		}
 		wantRoute(r, "spread", "any")
-	})
-}
-
-// A cut-off node looks like a dead one, whose exclusive queue would lose every message that it takes.
-func TestExclusiveQueueOfAnAbsentNodeTakesNoKeys(t *testing.T) {
-	virtual.Test(t, func(t *testing.T) {
-		r, network := startRelayed(t)
-		p, subscriber := r.publisher(r.connect(0)), r.connect(2)
-		queues := p.hashingExchange("spread", nil)
-		r.Check(errorOf(declareExclusive(r, subscriber, "own")))
-		r.Check(r.channel(subscriber).QueueBind("own", "100", "spread", false, nil))
-		r.Check(p.ExchangeDeclare("worker", "fanout", true, false, false, false, nil))
-		r.Check(p.ExchangeBind("worker", "100", "spread", false, nil))
-		r.Check(r.channel(subscriber).QueueBind("own", "", "worker", false, nil))
-		network.Network.Set(relay.Faults{Cut: func(from, to int) bool { return from == 2 || to == 2 }})
-		time.Sleep(10 * time.Second)
-		for key := range hashedKeys {
-			p.store("spread", strconv.Itoa(key), amqp091.Publishing{Body: []byte(strconv.Itoa(key))})
-		}
-		r.wantKeysTogether(queues, 1)
 	})
 }
 

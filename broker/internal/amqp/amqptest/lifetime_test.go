@@ -144,7 +144,12 @@ func TestAutoDeleteQueueWaitsAfterAnyOtherEnd(t *testing.T) {
 		waits := func(name string) {
 			t.Helper()
 			time.Sleep(time.Second)
-			p.store("events", name, amqp091.Publishing{})
+			before := r.Live(name).In
+			confirm, err := p.PublishWithDeferredConfirm("events", name, false, false, amqp091.Publishing{})
+			r.Check(err)
+			if p.await(confirm, true); r.Live(name).In != before+1 {
+				t.Errorf("%s gets no copy", name)
+			}
 		}
 		ch, deliveries := r.subscribeAutoDelete(r.connect(0), "unsettled")
 		p.store("events", "unsettled", amqp091.Publishing{})

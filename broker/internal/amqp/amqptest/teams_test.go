@@ -9,6 +9,7 @@ import (
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"weida/broker/control"
+	"weida/broker/engine"
 	"weida/internal/admin/status"
 	"weida/internal/testbed/virtual"
 )
@@ -102,20 +103,21 @@ func TestTransactionBorrowsFromTheQuotaOfASubscriber(t *testing.T) {
 	}
 }
 
-func TestFullQuotaOfASubscriberKeepsNoDeadLetters(t *testing.T) {
+func TestSubscriberAtItsQuotaGetsItsDeadLettersLater(t *testing.T) {
 	for _, c := range []struct {
-		name, source string
-		keeps, waits bool
+		name, source  string
+		keeps, counts bool // the originals count against the limits of their queue
 	}{
 		{name: "another team", source: "bank.jobs"},
-		{name: "own team", source: "shop.jobs", waits: true},
-		{name: "at least once", source: "bank.jobs", keeps: true, waits: true},
+		{name: "own team", source: "shop.jobs", counts: true},
+		{name: "at least once", source: "bank.jobs", keeps: true},
 	} {
 		virtual.Run(t, c.name, func(t *testing.T) {
 			const letters = 20
 			r := startTeams(t)
 			r.MakeQueue(c.source, control.QueueSpec{
 				Delivery: control.DeliveryPolicy{DeadLetterExchange: "events", KeepUnroutable: c.keeps},
+				Limits:   control.QueueLimits{Messages: letters},
 			})
 			ch := r.channel(r.connect(0))
 			r.publishNumbers(ch, c.source, 0, letters, 10)
@@ -137,20 +139,12 @@ func TestFullQuotaOfASubscriberKeepsNoDeadLetters(t *testing.T) {
 				reject(c.source)
 			}
 			r.takeNumbers("bank.events", letters)
-			if c.waits {
-				r.Until("all wait", func() bool { return strings.Contains(r.Live(c.source).DeadLetterTrouble, "20 cannot") })
-				r.limitBytes(4 * quotaBytes)
-			}
-			r.Until("the source is empty", func() bool { return r.Live(c.source).Present() == 0 })
-			if c.waits {
-				r.awaitCounts("shop.events", letters+2, 0)
-				return
-			}
-			r.awaitCounts("shop.events", 2, 0)
-			live := r.Live(c.source)
-			if list := status.NoticesOf(&live); len(list) != 1 || !strings.Contains(list[0].Message, "quota (20 recently") {
-				t.Errorf("the notices are %+v", list)
-			}
+			r.Until("all wait", func() bool { return strings.Contains(r.Live(c.source).DeadLetterTrouble, "20 cannot") })
+			p := r.publisher(r.connect(0))
+			p.await(p.begin("", c.source, numbered(0)), !c.counts)
+			r.limitBytes(4 * quotaBytes)
+			r.Until("the source has no dead letters", func() bool { return r.Live(c.source).Dead == 0 })
+			r.awaitCounts("shop.events", letters+2, 0)
 		})
 	}
 }
@@ -174,5 +168,30 @@ func TestBodiesThatWaitForARateLeaveMemoryToOthers(t *testing.T) {
 		time.Sleep(connections * time.Second)
 		r.awaitCounts(queue, connections, 0)
 		r.awaitEmptyPools()
+	})
+}
+
+func TestSubscriberMissesTheDeadLettersBeyondTheBound(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		const size, letters = engine.OwedBytesMax/8 - 1024, 10
+		r := startTeams(t)
+		r.MakeQueue("bank.jobs", control.QueueSpec{Delivery: control.DeliveryPolicy{DeadLetterExchange: "events"}})
+		r.store("shop.events", make([]byte, quotaBytes/16))
+		r.limitBytes(quotaBytes / 16)
+		ch := r.channel(r.connect(0))
+		for range letters + 1 { // the quota lends room for the first
+			r.store("bank.jobs", make([]byte, size))
+			d, _, err := ch.Get("bank.jobs", false)
+			r.Check(err)
+			r.Check(d.Reject(false))
+			r.usedBytes(0)
+		}
+		r.Until("two copies are left out", func() bool {
+			live := r.Live("bank.jobs")
+			list := status.NoticesOf(&live)
+			return live.Dead == 8 && len(list) == 1 && strings.Contains(list[0].Message, "quota (2 recently")
+		})
+		r.limitBytes(2 * engine.OwedBytesMax)
+		r.awaitCounts("shop.events", 1+1+8, 0)
 	})
 }

@@ -7,6 +7,7 @@ import (
 
 	"weida/broker"
 	"weida/broker/control"
+	"weida/internal/protocol/routing"
 	"weida/internal/testbed/relay"
 	"weida/internal/testbed/virtual"
 )
@@ -64,6 +65,9 @@ func (s *session) awaitNodes() {
 func (s *session) transferLeader() {
 	q := s.anyQueue()
 	name, to := q.name, fmt.Sprint("n", 1+s.random.IntN(nodes))
+	if s.oneIn(6) {
+		name = routing.DelayQueue(delayedExchange)
+	}
 	if s.stream != nil && s.oneIn(3) {
 		name = streamName
 	}

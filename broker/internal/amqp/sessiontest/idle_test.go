@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"weida/broker/engine"
+	"weida/internal/protocol/routing"
 )
 
 const (
@@ -96,6 +97,9 @@ func (s *session) unfinished() error {
 		if memory.Incoming.Used > s.uncommittedBytes(i) {
 			return fmt.Errorf("n%d holds memory for messages: %+v", i+1, memory)
 		}
+	}
+	if live := s.Live(routing.DelayQueue(delayedExchange)); live.Leader == "" || live.Present() > 0 {
+		return fmt.Errorf("the delayed exchange lacks a leader, or keeps messages: %+v", live)
 	}
 	for _, q := range s.queues {
 		if q.abandoned() {

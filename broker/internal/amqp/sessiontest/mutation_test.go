@@ -60,6 +60,21 @@ var mutations = []mutation{
 		finding: "has not arrived",
 	},
 	{
+		name: "a queue without its owner attracts messages", file: "internal/cluster/owners.go",
+		old: "ownerless := q.Ownerless()", new: "ownerless := false",
+		finding: "with a delay of .* is misrouted",
+	},
+	{
+		name: "a paused subscriber gives its keys away", file: "internal/exchange/rehash.go",
+		old: "_, givenUp := m.router.keeper.state(uid)", new: "givenUp, _ := m.router.keeper.state(uid)",
+		finding: "the key of the jobs .* is out of order",
+	},
+	{
+		name: "a delayed message is routed at its publish", file: "internal/exchange/finder.go",
+		old: "s.ClusterVersion() >= feature.DelayQueues", new: "s.ClusterVersion() > feature.DelayQueues",
+		finding: "with a delay of [1-9].* is misrouted",
+	},
+	{
 		name: "a change of password counts as the client's fault", file: "internal/amqp/login.go",
 		old: `"the password was changed or revoked")`, new: `"the password was changed").Blaming(frame.BlameClient)`,
 		finding: "has used an attempt|is dropped although",

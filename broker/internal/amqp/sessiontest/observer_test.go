@@ -2,6 +2,7 @@ package sessiontest
 
 import (
 	"fmt"
+	"slices"
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
@@ -66,16 +67,16 @@ func (s *session) observe(q *queue) error {
 	for _, e := range q.entries {
 		e.place = absent
 	}
-	latest := make(map[*channel]*entry)
+	var earlier []*entry
 	for d, err := range s.observer.client.Peek(s.Ctx, q.name, client.PeekOptions{Details: true}) {
 		if err != nil {
 			return err
 		}
 		e := s.sighted(q, s.Body(d))
-		if latest[e.from] != nil && !latest[e.from].storedBefore(e.message) {
-			s.failf("%s is stored after %s", e, latest[e.from])
+		if i := slices.IndexFunc(earlier, func(x *entry) bool { return x == e || e.precedes(x.message) }); i >= 0 {
+			s.failf("%s is stored after %s", e, earlier[i])
 		}
-		latest[e.from] = e
+		earlier = append(earlier, e)
 		e.place = ready
 		e.attempts = int(d.Attempt)
 		if d.Details.Held {

@@ -40,14 +40,11 @@ type route struct {
 
 func (m *message) body() []byte { return bytes.Repeat([]byte(m.name+" "), m.repeats) }
 
-// storedBefore reports whether a queue must store m before another message.
-func (m *message) storedBefore(other *message) bool {
-	return m.from == other.from && m.number < other.number
-}
-
-// precedes reports whether m must also be ready first.
+// precedes reports whether m must be in a queue before another message. A due message comes from its exchange, and not
+// from its channel.
 func (m *message) precedes(other *message) bool {
-	return m.storedBefore(other) && m.delay <= other.delay
+	sameWay := m.from == other.from && (m.delay == 0) == (other.delay == 0)
+	return sameWay && m.number < other.number && m.delay <= other.delay
 }
 
 // due reports whether each of the message's queues must have stored it, unless that queue was full.

@@ -25,6 +25,8 @@ const (
 	rounds = 60
 	// limitRounds says that one in so many rounds has a full quota or a slow rate.
 	limitRounds = 12
+	// fleetRounds says that one in so many rounds has a fleet of subscribers.
+	fleetRounds = 30
 	// patience is how long the cluster may take for an answer, or to recover from a fault.
 	patience = 90 * time.Second
 	// stopWait is how long a node that stops waits for acks.
@@ -126,6 +128,8 @@ func runSession(t *testing.T, seed uint64) {
 		s.logf("--- round %d", i)
 		s.openChannels()
 		switch {
+		case i%fleetRounds == fleetRounds/2:
+			s.runFleet()
 		case i%limitRounds != limitRounds-1:
 			s.takeSteps()
 		case s.hasQuota():

@@ -45,6 +45,7 @@ type backupRun struct {
 	bar       *terminal.Bar
 	graph     deadLetterGraph
 	exclusive map[string]bool   // the names of the queues that are left out for that reason
+	exchanges map[string]bool   // the names of those that it takes
 	names     map[uint64]string // of the queues that it takes, by uid
 	awaited   string            // the queue that the backup was waiting for when it failed
 }
@@ -52,6 +53,7 @@ type backupRun struct {
 // Take writes a backup file. The file appears only when it is complete and flushed.
 func Take(ctx context.Context, cluster remote.Cluster, o Options) (*Report, error) {
 	b := &backupRun{Options: o, cluster: cluster, graph: make(deadLetterGraph), exclusive: make(map[string]bool)}
+	b.exchanges = make(map[string]bool)
 	report, err := b.run(ctx)
 	if err != nil && ctx.Err() != nil {
 		err = b.interrupted()
@@ -116,6 +118,7 @@ func (b *backupRun) run(ctx context.Context) (_ *Report, err error) {
 	if err := b.saveRevocations(ctx); err != nil {
 		return nil, err
 	}
+	queues = b.withoutUnselectedDelays(queues)
 	b.bar = terminal.NewBar("backup", liveBytes(queues, b.SkipHistory))
 	defer b.bar.Done()
 	if err := b.queues(ctx, queues, report); err != nil {
@@ -223,7 +226,8 @@ func (b *backupRun) resources(ctx context.Context, report *Report) (queues, othe
 			switch {
 			case k == control.KindExchange: // its bindings decide whether it is selected
 				others = append(others, it)
-			case !b.Selection.takes(resourceOf(it)):
+			case !b.Selection.takes(resourceOf(it)) && (k != control.KindQueue || !b.takesDelays(it)):
+			case it.Metadata.DeletionTimestamp != 0 && b.takesDelays(it): // its exchange was deleted
 			case it.Status.Destroying || k != control.KindQueue && it.Metadata.DeletionTimestamp != 0:
 				report.add(Line{Kind: it.Kind, Name: it.Metadata.Name, Result: "deleted"})
 			case k == control.KindQueue:
@@ -240,7 +244,7 @@ func (b *backupRun) resources(ctx context.Context, report *Report) (queues, othe
 func listCurrent(ctx context.Context, a *adminclient.Client, k control.Kind, current bool) (
 	[]*adminclient.Resource, error,
 ) {
-	items, _, err := a.ListWith(ctx, k, adminclient.ListOptions{Current: current})
+	items, err := listWithDelays(ctx, a, k, adminclient.ListOptions{Current: current})
 	if kinds.Of(k).Optional() && adminclient.HasCode(err, wire.BadRequest) {
 		return nil, nil // a cluster has none of these while one of its nodes lacks the route
 	}

@@ -48,6 +48,7 @@ func (b *backupRun) exchange(ctx context.Context, it *adminclient.Resource, repo
 	if !b.Selection.narrow(&r) {
 		return nil
 	}
+	b.exchanges[r.Name] = true
 	report.add(Line{Kind: it.Kind, Name: r.Name, Result: "saved", Bindings: uint64(len(r.Bindings))})
 	return b.writer.Resource(r)
 }

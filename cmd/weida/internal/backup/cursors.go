@@ -89,14 +89,14 @@ func (r *restoreRun) keepCursors(ctx context.Context, s *restoreStep) error {
 func (r *restoreRun) holdReaders(ctx context.Context, queues []*restoreStep) (err error) {
 	for _, s := range queues {
 		loaded := s.stored > 0 && s.left() == 0
-		needed := s.queue.History != nil || s.queue.Scheduled
+		needed := s.queue.History != nil || s.queue.Scheduled || s.delays()
 		switch {
 		case !needed && s.existing == nil && specOf[control.QueueSpec](s.manifest.Spec).Restoring:
 			s.manifest.Spec, err = withRestoring(s.manifest.Spec, false) // the backup was taken during a restore
 		case !needed, r.version < feature.HistoryOrigins, s.holdsReaders(), loaded:
 		case s.existing == nil:
 			s.manifest.Spec, err = withRestoring(s.manifest.Spec, true)
-		case s.queue.Scheduled, specOf[control.QueueSpec](s.existing.Spec).KeepsHistory():
+		case s.queue.Scheduled, s.delays(), specOf[control.QueueSpec](s.existing.Spec).KeepsHistory():
 			err = r.setRestoring(ctx, s, true)
 		}
 		if err != nil {

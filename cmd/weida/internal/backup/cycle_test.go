@@ -109,7 +109,7 @@ func (c *testCluster) backUpAll() *archive.Backup {
 	c.T.Cleanup(func() { c.Check(f.Close()) })
 	b := &backupRun{
 		api: c.api, client: c.client, bar: &terminal.Bar{}, Options: Options{Timeout: inprocess.Timeout},
-		graph: make(deadLetterGraph), exclusive: make(map[string]bool),
+		graph: make(deadLetterGraph), exclusive: make(map[string]bool), exchanges: make(map[string]bool),
 	}
 	b.writer, err = archive.NewWriter(f, archive.Header{ID: "test"})
 	c.Check(err)

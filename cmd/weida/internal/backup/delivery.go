@@ -35,7 +35,7 @@ func (b *backupRun) checkRedrives(ctx context.Context, before []*adminclient.Res
 	}
 	waiting := retrier{timeout: b.Timeout}
 	return waiting.do(ctx, func() error {
-		after, err := b.api.List(ctx, control.KindQueue)
+		after, err := listWithDelays(ctx, b.api, control.KindQueue, adminclient.ListOptions{})
 		for _, it := range after {
 			n, copied := redriven[it.Metadata.UID]
 			switch {

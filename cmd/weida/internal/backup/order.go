@@ -10,6 +10,7 @@ import (
 	"weida/cmd/weida/internal/apply"
 	"weida/internal/admin/adminclient"
 	"weida/internal/lists"
+	"weida/internal/protocol/routing"
 )
 
 // This file orders queues by the ways that their dead letters take.
@@ -27,6 +28,8 @@ type deadLetterGraph map[place][]place
 
 func (g deadLetterGraph) addQueue(name string, spec json.RawMessage) {
 	switch p := policyOf(spec); {
+	case routing.IsDelayQueue(name):
+		g.addDelays(name, p.DeadLetterExchange)
 	case p.DeadLetterExchange != "":
 		g[queuePlace(name)] = []place{{control.KindExchange, p.DeadLetterExchange}}
 	case p.DeadLetterQueue != "":

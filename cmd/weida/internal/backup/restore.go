@@ -16,6 +16,7 @@ import (
 	"weida/internal/admin/adminclient"
 	"weida/internal/admin/wording"
 	"weida/internal/cluster/kinds"
+	"weida/internal/protocol/routing"
 	"weida/internal/rabbitspec"
 )
 
@@ -121,7 +122,8 @@ func (r *restoreRun) choose(b *archive.Backup) error {
 	queues, others := b.Queues, b.Resources
 	b.Queues, b.Resources = nil, nil
 	for _, q := range queues {
-		if names = append(names, q.Name); r.Selection.takes(q.Resource) {
+		names = append(names, q.Name)
+		if delays := routing.IsDelayQueue(q.Name); (delays && r.takesDelays(q)) || (!delays && r.Selection.takes(q.Resource)) {
 			b.Queues = append(b.Queues, q)
 		}
 	}
@@ -196,6 +198,9 @@ func (r *restoreRun) execute(ctx context.Context, steps []*restoreStep) error {
 	if err := r.create(ctx, last); err != nil {
 		return err
 	}
+	if err := r.releaseDelays(ctx, queues); err != nil {
+		return err
+	}
 	for _, m := range expiring {
 		// This is the lifetime that the queue has in the backup.
 		if _, err := r.api.Apply(adminclient.WithConsent(ctx), m, adminclient.ChangeOptions{}); err != nil {
@@ -218,6 +223,8 @@ func postponeExpiry(queues []*restoreStep) (expiring []*adminclient.Manifest, _ 
 		own, final := specOf[control.QueueSpec](s.manifest.Spec).Lifetime, *s.manifest
 		var err error
 		switch {
+		case s.delays(): // it does not expire while it is restored, or has messages
+			continue
 		case s.awaitsLifetime():
 			final.Spec, err = withLifetime(s.existing.Spec, own)
 		case s.existing == nil && own.Expires != 0 && own.Expires < subscriberWait:
@@ -265,6 +272,9 @@ func (r *restoreRun) loadAll(ctx context.Context, queues []*restoreStep, bytes u
 		}
 		if err := r.finishHistory(ctx, s); err != nil {
 			return s.failed(err)
+		}
+		if s.delays() {
+			continue
 		}
 		if err := r.admitReaders(ctx, s); err != nil {
 			return s.failed(err)

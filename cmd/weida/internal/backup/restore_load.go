@@ -82,7 +82,7 @@ func (r *restoreRun) awaitReady(ctx context.Context, queue *adminclient.Resource
 		if r.listed[queue.Metadata.UID].Fulfils(queue) {
 			return true, nil
 		}
-		items, _, err := r.api.ListWith(ctx, control.KindQueue, adminclient.ListOptions{Local: true})
+		items, err := listWithDelays(ctx, r.api, control.KindQueue, adminclient.ListOptions{Local: true})
 		r.listed = make(map[uint64]*adminclient.Resource, len(items))
 		for _, it := range items {
 			r.listed[it.Metadata.UID] = it

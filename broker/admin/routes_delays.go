@@ -1,0 +1,54 @@
+package admin
+
+import (
+	"context"
+	"slices"
+
+	"weida/broker/control"
+	"weida/broker/internal/httpapi"
+	"weida/internal/admin/status"
+	"weida/internal/protocol/routing"
+)
+
+// The queue of a delayed exchange is in no list of queues. The exchange shows its state.
+
+var paramDelays = httpapi.Param{Name: "delays", Doc: "1 also lists the queues of delayed exchanges, as a backup needs"}
+
+func isDelayQueue(q control.Queue) bool { return q.Spec.Delays }
+
+// withoutDelayQueues returns a list without the queues of delayed exchanges. It does not change the list.
+func withoutDelayQueues(list []control.Queue) []control.Queue {
+	if !slices.ContainsFunc(list, isDelayQueue) {
+		return list
+	}
+	return slices.DeleteFunc(slices.Clone(list), isDelayQueue)
+}
+
+// withDelayQueues makes the kind of exchanges show the state of their queues, and returns it.
+func withDelayQueues(k *kind) *kind {
+	k.view = func(p *status.Presenter, r *Registry, i int) any {
+		e := &r.Exchanges[i]
+		if at, found := queues.find(r, routing.DelayQueue(e.Metadata.Name)); found && r.Queues[at].Spec.Delays {
+			return p.Exchange(e, &r.Queues[at])
+		}
+		return p.Exchange(e, nil)
+	}
+	return k
+}
+
+// exchangePresenter is presenter for some exchanges. It asks other nodes only if one of those has a queue.
+func (o *observer) exchangePresenter(ctx context.Context, reg Registry, list []control.Exchange) *status.Presenter {
+	var found []int
+	for i := range list {
+		if at, ok := queues.find(&reg, routing.DelayQueue(list[i].Metadata.Name)); ok {
+			found = append(found, at)
+		}
+	}
+	switch len(found) {
+	case 0:
+		return o.localPresenter()
+	case 1:
+		return o.queuePresenter(ctx, reg, found[0])
+	}
+	return o.presenter(ctx, reg)
+}

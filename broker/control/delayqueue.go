@@ -1,0 +1,174 @@
+package control
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"weida/internal/cluster/feature"
+	"weida/internal/protocol/routing"
+)
+
+// A delayed exchange keeps its messages in a queue of its own, which names the exchange as its dead-letter exchange.
+// The control leader creates that queue, and lets it expire once it is empty and has no such exchange.
+
+const (
+	fieldDelays = "spec.delays"
+	// delayReplicas is the number of replicas of a delay queue in a cluster with enough nodes.
+	delayReplicas = 3
+	// delayQueueExpiry is how long an empty delay queue waits for another exchange.
+	delayQueueExpiry = Duration(time.Minute)
+	// delayedNameMax limits the name of a delayed exchange, so that its queue has a valid one.
+	delayedNameMax = NameMax - len(routing.DelayQueuePrefix)
+)
+
+func delayQueueSpec(exchange string) QueueSpec {
+	return QueueSpec{Delays: true, Delivery: DeliveryPolicy{DeadLetterExchange: exchange}}.WithDefaults()
+}
+
+// DelayQueue returns the queue of a delayed exchange, if it takes messages.
+func (s *State) DelayQueue(exchange string) (Queue, bool) {
+	q := s.delayQueue(exchange)
+	if q == nil || q.Metadata.DeletionTimestamp != 0 || q.Spec.Lifetime.Expires != 0 {
+		return Queue{}, false
+	}
+	return q.clone(), true
+}
+
+// delayQueue returns the queue of an exchange, or nil.
+func (s *State) delayQueue(exchange string) *Queue {
+	if q := s.queues[routing.DelayQueue(exchange)]; q != nil && q.Spec.Delays {
+		return q
+	}
+	return nil
+}
+
+// admitDelays keeps the names of delay queues for those, and keeps their specs as the mover needs them. old may be nil.
+func (s *State) admitDelays(m *Mutation, old *Queue) *Error {
+	if m.Queue == nil {
+		return nil
+	}
+	exchange, reserved := strings.CutPrefix(m.Name, routing.DelayQueuePrefix)
+	if !m.Queue.Delays && ((old != nil && !old.Spec.Delays) || !reserved || s.ClusterVersion() < feature.DelayQueues) {
+		return nil
+	}
+	spec, want := m.Queue.WithDefaults(), delayQueueSpec(exchange)
+	want.Replicas = spec.Replicas
+	want.Placement = spec.Placement
+	want.Restoring = spec.Restoring
+	want.Lifetime.Expires = spec.Lifetime.Expires
+	if reserved && sameQueueSpec(&spec, &want) && (old == nil || old.Spec.Delays) {
+		return nil
+	}
+	return invalid(KindQueue, m.Name, fieldDelays, "%s and the names that begin with %q are for the queues of delayed "+
+		"exchanges, which the cluster manages; choose another name", fieldDelays, routing.DelayQueuePrefix)
+}
+
+// admitDelayed refuses a new delayed exchange whose queue could have no name.
+func (s *State) admitDelayed(m *Mutation) *Error {
+	if m.Exchange == nil || !m.Exchange.Delayed || len(m.Name) <= delayedNameMax ||
+		s.exchanges.byName[m.Name] != nil || s.ClusterVersion() < feature.DelayQueues {
+		return nil
+	}
+	return invalid(KindExchange, m.Name, "metadata.name", "metadata.name has %d bytes: a delayed exchange may have %d",
+		len(m.Name), delayedNameMax)
+}
+
+// deleteDelayQueue deletes the queue of an exchange that a mutation has deleted.
+func (s *State) deleteDelayQueue(m *Mutation, res *Result) {
+	q := s.delayQueue(m.Name)
+	if q != nil && s.markDeleted(&Mutation{At: m.At, Drain: new(Duration(0))}, q.object()) {
+		res.otherQueues = &[]uint64{q.Metadata.UID}
+	}
+}
+
+// countedQueues returns the number of the queues that count toward QueuesMax. Below that limit it may be too high.
+func (t queueTable) countedQueues() int {
+	n := len(t)
+	if n < QueuesMax {
+		return n
+	}
+	for _, q := range t {
+		if q.Spec.Delays {
+			n--
+		}
+	}
+	return n
+}
+
+// delayQueues proposes the next change that the queues of the delayed exchanges need.
+func (r *LeaderReconciler) delayQueues(s *State) outcome {
+	if s.ClusterVersion() < feature.DelayQueues || s.nodes.len() == 0 {
+		return outcome{}
+	}
+	var first *Mutation
+	consider := func(m Mutation) {
+		if first == nil || m.Name < first.Name {
+			first = &m
+		}
+	}
+	replicas := s.replicasOfDelayQueues()
+	for name, e := range s.exchanges.byName {
+		if e.Spec.Delayed && len(name) <= delayedNameMax && s.queues[routing.DelayQueue(name)] == nil {
+			spec := delayQueueSpec(name)
+			spec.Replicas = replicas
+			consider(Mutation{Verb: Create, Name: routing.DelayQueue(name), Queue: &spec})
+		}
+	}
+	for name, q := range s.queues {
+		if !q.Spec.Delays || q.Spec.Restoring || q.Metadata.DeletionTimestamp != 0 {
+			continue
+		}
+		if spec := s.wantedDelaySpec(q, replicas); !sameQueueSpec(&spec, &q.Spec) {
+			consider(Mutation{Verb: Apply, Name: name, Queue: &spec, Expected: new(q.Metadata.ResourceVersion)})
+		}
+	}
+	if first == nil {
+		return outcome{}
+	}
+	first.Kind = KindQueue
+	first.At = max(r.now, 1)
+	return outcome{command: &Command{Mutation: first}}
+}
+
+func (s *State) replicasOfDelayQueues() int {
+	n := 0
+	for _, node := range s.nodes.byName {
+		if node.Status.State != NodeJoining && node.Metadata.DeletionTimestamp == 0 {
+			n++
+		}
+	}
+	if n < delayReplicas {
+		return 1
+	}
+	return delayReplicas
+}
+
+// wantedDelaySpec gives a delay queue fewer replicas only once the operator has done so with all other queues.
+func (s *State) wantedDelaySpec(q *Queue, replicas int) QueueSpec {
+	spec := q.clone().Spec
+	if replicas > spec.Replicas || (replicas == 1 && spec.Replicas > 1 && !s.queues.hasReplicated()) {
+		spec.Replicas = replicas
+		spec.Placement = PlacementSpec{}
+	}
+	spec.Lifetime.Expires = delayQueueExpiry
+	if e := s.exchanges.byName[spec.Delivery.DeadLetterExchange]; e != nil && e.Spec.Delayed {
+		spec.Lifetime.Expires = 0
+	}
+	return spec
+}
+
+// hasReplicated reports whether a queue of a user has several replicas.
+func (t queueTable) hasReplicated() bool {
+	for _, q := range t {
+		if q.Spec.Replicas > 1 && !q.Spec.Delays {
+			return true
+		}
+	}
+	return false
+}
+
+// NoDelayQueue says why a delayed exchange takes no message for which DelayQueue finds no queue.
+func NoDelayQueue(exchange string) string {
+	return fmt.Sprintf("the delayed exchange %.80q has no queue for its messages yet; see `weida status`", exchange)
+}

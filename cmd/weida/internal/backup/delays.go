@@ -1,0 +1,78 @@
+package backup
+
+import (
+	"context"
+	"slices"
+
+	"weida/broker/control"
+	"weida/broker/wire"
+	"weida/cmd/weida/internal/archive"
+	"weida/internal/admin/adminclient"
+	"weida/internal/admin/wording"
+	"weida/internal/protocol/routing"
+)
+
+// A delayed exchange keeps its messages in a queue, which a backup copies like any other. This file has what differs.
+
+// listWithDelays is adminclient.Client.ListWith that includes the queues of delayed exchanges.
+func listWithDelays(ctx context.Context, a *adminclient.Client, k control.Kind, o adminclient.ListOptions) (
+	[]*adminclient.Resource, error,
+) {
+	o.Delays = k == control.KindQueue
+	items, _, err := a.ListWith(ctx, k, o)
+	if o.Delays && adminclient.HasCode(err, wire.BadRequest) { // a node of 0.7.0, whose cluster has no such queues
+		o.Delays = false
+		items, _, err = a.ListWith(ctx, k, o)
+	}
+	return items, err
+}
+
+// takesDelays reports whether a backup takes a queue because it takes the delayed exchange of that queue.
+func (b *backupRun) takesDelays(it *adminclient.Resource) bool {
+	return routing.IsDelayQueue(it.Metadata.Name) && !slices.Contains(b.Selection.Skip, it.Metadata.Name)
+}
+
+// withoutUnselectedDelays removes the queues of the delayed exchanges that --queue leaves out.
+func (b *backupRun) withoutUnselectedDelays(queues []*adminclient.Resource) []*adminclient.Resource {
+	return slices.DeleteFunc(queues, func(it *adminclient.Resource) bool {
+		return !b.Selection.takes(resourceOf(it)) && !b.exchanges[policyOf(it.Spec).DeadLetterExchange]
+	})
+}
+
+// addDelays lets the queue of a delayed exchange lead to the exchange's targets, and the exchange to that queue too.
+// The graph has the bindings.
+func (g deadLetterGraph) addDelays(queue, exchange string) {
+	from := place{control.KindExchange, exchange}
+	g[queuePlace(queue)] = slices.Clone(g[from])
+	g[from] = append(g[from], queuePlace(queue))
+}
+
+// takesDelays reports whether a restore loads the queue of a delayed exchange. Its messages may reach any queue, so a
+// restore of some queues loads it only by name. The cluster creates an empty one.
+func (r *restoreRun) takesDelays(q *archive.Queue) bool {
+	if q.Messages == 0 {
+		return false
+	}
+	if slices.Contains(r.Selection.Only, q.Name) || (r.Selection.takes(q.Resource) && !r.SkipExchanges) {
+		return true
+	}
+	r.skipped = append(r.skipped, Line{Kind: control.KindQueue, Name: q.Name, Result: "skipped", Notes: []string{
+		"left out, and waiting in a delayed exchange: " + wording.Amount(q.Messages, "message") + "; --queue restores them",
+	}})
+	return false
+}
+
+func (s *restoreStep) delays() bool { return s.queue != nil && routing.IsDelayQueue(s.manifest.Name) }
+
+// releaseDelays lets the delayed exchanges route their messages. The restore has made all bindings.
+func (r *restoreRun) releaseDelays(ctx context.Context, queues []*restoreStep) error {
+	for _, s := range queues {
+		if !s.delays() {
+			continue
+		}
+		if err := r.admitReaders(ctx, s); err != nil {
+			return s.failed(err)
+		}
+	}
+	return nil
+}

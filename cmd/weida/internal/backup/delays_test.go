@@ -1,0 +1,70 @@
+package backup
+
+import (
+	"fmt"
+	"strconv"
+	"testing"
+	"time"
+
+	"weida/broker/client"
+	"weida/broker/control"
+	"weida/broker/wire"
+	"weida/internal/protocol/routing"
+	"weida/internal/testbed/virtual"
+)
+
+// At the backup, message 0 is in one queue and waits for room in the other. Message 1 becomes due before the restore,
+// and message 2 after it. The alternate exchange would get what is routed before the bindings exist.
+func TestRestoreKeepsTheMessagesOfADelayedExchange(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		c := startTestCluster(t, 1)
+		c.MakeQueue("free", control.QueueSpec{})
+		c.MakeQueue("full", control.QueueSpec{Limits: control.QueueLimits{Messages: 1}})
+		c.MakeQueue("rest", control.QueueSpec{})
+		c.MakeExchange("all-others", control.ExchangeFanout, control.Binding{Queue: "rest"})
+		c.Change(control.Mutation{Verb: control.Create, Kind: control.KindExchange, Name: "later",
+			Exchange: &control.ExchangeSpec{Type: control.ExchangeFanout, Delayed: true, AlternateExchange: "all-others"}})
+		c.Bind("later", control.Binding{Queue: "free"}, control.Binding{Queue: "full"})
+		_, err := c.client.PublishMessage(c.Ctx, "full", client.Message{Bytes: []byte("first")})
+		succeed(t, err)
+		p, err := c.client.ExchangeProducer(c.Ctx, "later", client.ProducerOptions{Want: wire.Stored(wire.Flushed)})
+		succeed(t, err)
+		began, delays := time.Now(), []time.Duration{time.Second, 10 * time.Second, 40 * time.Second}
+		for _, i := range []int{2, 1, 0} {
+			delay := wire.Headers{{Key: "x-delay", Value: fmt.Sprint(delays[i].Milliseconds())}}
+			c.Publish(p, client.Message{Bytes: fmt.Append(nil, i), Headers: delay})
+		}
+		time.Sleep(3 * time.Second)
+		contents := c.backUpAll()
+		time.Sleep(15 * time.Second)
+
+		c = startTestCluster(t, 1)
+		c.restoreAll(contents)
+		succeed(t, c.lease("full").Accept(c.Ctx))
+		for i, delay := range delays {
+			for _, queue := range []string{"free", "full"} {
+				d := c.lease(queue)
+				if body := string(c.Body(d)); body != strconv.Itoa(i) || time.Since(began) < delay {
+					t.Errorf("delivery %d of %s is %s, after %v", i, queue, body, time.Since(began))
+				}
+				succeed(t, d.Accept(c.Ctx))
+			}
+		}
+		c.Until("the exchange is empty", func() bool { return c.Live(routing.DelayQueue("later")).Present() == 0 })
+		if free, rest := c.Live("free").In, c.Live("rest").In; free != 3 || rest != 0 {
+			t.Errorf("the queues have got %d and %d messages", free, rest)
+		}
+	})
+}
+
+func TestDelayQueueIsCopiedBetweenItsSourcesAndItsTargets(t *testing.T) {
+	g, name := make(deadLetterGraph), routing.DelayQueue("later")
+	g.addBinding("later", control.Binding{Queue: "target"})
+	for _, queue := range []string{name, "source"} {
+		g.addQueue(queue, []byte(`{"delivery":{"deadLetterExchange":"later"}}`))
+	}
+	if length := g.lengths(); length("source") <= length(name) || length(name) <= length("target") {
+		t.Errorf("the graph is %v", g)
+	}
+}
