@@ -157,15 +157,20 @@ func (r *rig) unhealthy() error {
 }
 
 // awaitLive waits until the counts of a queue's leader satisfy a condition.
-func (r *rig) awaitLive(queue, what string, so func(status.Live) bool) {
+func (r *rig) awaitLive(queue, what string, so func(status.Live) bool) (live status.Live) {
 	r.t.Helper()
 	r.within(hang, queue+" "+what, func() error {
 		q, err := r.queue(queue)
-		if err == nil && (q.Live == nil || !so(*q.Live)) {
-			err = fmt.Errorf("its counts are %+v", q.Live)
+		if err != nil {
+			return err
 		}
-		return err
+		if q.Live == nil || !so(*q.Live) {
+			return fmt.Errorf("its counts are %+v", q.Live)
+		}
+		live = *q.Live
+		return nil
 	})
+	return live
 }
 
 // awaitVersion waits until every running node has adopted a cluster version.

@@ -6,7 +6,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"flag"
-	"fmt"
 	"net/url"
 	"path/filepath"
 	"testing"
@@ -14,7 +13,6 @@ import (
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
-	"weida/broker/control"
 	"weida/fuzz/powercut"
 	"weida/internal/admin/status"
 	"weida/internal/protocol/routing"
@@ -46,7 +44,7 @@ func TestMillionDelayedMessages(t *testing.T) {
 
 	leader := source.named(source.awaitLive(delayQueue, "all are stored", allPresent).Leader)
 	source.kill(leader)
-	source.awaitLive(delayQueue, "another node leads", func(l *status.Live) bool {
+	source.awaitLive(delayQueue, "another node leads", func(l status.Live) bool {
 		return allPresent(l) && l.Leader != leader.Name
 	})
 	source.start(leader)
@@ -71,23 +69,7 @@ func TestMillionDelayedMessages(t *testing.T) {
 	}
 }
 
-func allPresent(l *status.Live) bool { return l.Present() == uint64(*delayedCount) }
-
-func (r *rig) awaitLive(queue, what string, holds func(*status.Live) bool) (live *status.Live) {
-	r.t.Helper()
-	r.within(hang, what, func() error {
-		q, err := r.api().Get(r.ctx, control.KindQueue, queue)
-		if err != nil {
-			return err
-		}
-		live = q.Live
-		if live == nil || !holds(live) {
-			return fmt.Errorf("the queue has %+v", live)
-		}
-		return nil
-	})
-	return live
-}
+func allPresent(l status.Live) bool { return l.Present() == uint64(*delayedCount) }
 
 func (r *rig) openChannel(login *url.Userinfo) *amqp091.Channel {
 	var conn *amqp091.Connection
@@ -148,15 +130,15 @@ func (r *rig) consumeDelayed(login *url.Userinfo, due time.Time) {
 		pause = max(pause, time.Since(last))
 		last = time.Now()
 		if n == 1 {
-			term = r.awaitLive("jobs", "the queue has a leader", func(*status.Live) bool { return true }).Term
+			term = r.awaitLive("jobs", "the queue has a leader", func(status.Live) bool { return true }).Term
 		}
 		if n%500 == 0 {
 			r.must(d.Ack(true))
 		}
 	}
 	r.t.Logf("all have arrived %v after the due time; the longest pause was %v", last.Sub(due), pause)
-	r.awaitLive(delayQueue, "the exchange is empty", func(l *status.Live) bool { return l.Present() == 0 })
-	end := r.awaitLive("jobs", "the queue is empty", func(l *status.Live) bool { return l.Present() == 0 })
+	r.awaitLive(delayQueue, "the exchange is empty", func(l status.Live) bool { return l.Present() == 0 })
+	end := r.awaitLive("jobs", "the queue is empty", func(l status.Live) bool { return l.Present() == 0 })
 	if end.Term != term || end.Accepted != uint64(*delayedCount) {
 		r.t.Errorf("the term was %d, and the queue now has %+v", term, end)
 	}
