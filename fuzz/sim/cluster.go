@@ -37,6 +37,7 @@ type options struct {
 
 	cycles bool // a work run with a cycle of dead-letter queues, and a queue with a lifetime (cyclerun.go)
 	fanOut bool // a work run whose dead letters go to several queues (fanoutrun.go)
+	due    bool // a fan-out run with a delayed exchange (duerun.go)
 
 	levers bool // a work run whose operator pauses, closes, removes and moves (leverrun.go)
 
@@ -132,7 +133,11 @@ func (c *cluster) anyNode() raftstore.NodeID { return c.nodes[c.rng.IntN(len(c.n
 
 // addQueue creates a queue in the registry.
 func (c *cluster) addQueue(spec control.QueueSpec) *group {
-	q := c.registry.mutate(control.Mutation{Verb: control.Create, Name: fmt.Sprint("q", len(c.groups)), Queue: &spec})
+	return c.addNamedQueue(fmt.Sprint("q", len(c.groups)), spec)
+}
+
+func (c *cluster) addNamedQueue(name string, spec control.QueueSpec) *group {
+	q := c.registry.mutate(control.Mutation{Verb: control.Create, Name: name, Queue: &spec})
 	g := &group{id: raftstore.GroupID(q.Metadata.UID)}
 	c.groups = append(c.groups, g)
 	c.check.ledger(g.id).replicas = spec.Replicas
@@ -143,6 +148,10 @@ func (c *cluster) addQueue(spec control.QueueSpec) *group {
 func (c *cluster) deleteQueue(g *group) {
 	c.check.ledger(g.id).deleted = true
 	c.check.drainBegins(g)
+	if c.registry.queue(g).Spec.Delays { // it ends with its exchange
+		c.mutateDelayed(control.Delete, nil)
+		return
+	}
 	c.registry.mutate(control.Mutation{Verb: control.Delete, Name: c.registry.queue(g).Metadata.Name})
 }
 

@@ -135,6 +135,15 @@ var fanOutCases = []rule{
 	moveParked,
 }
 
+// The cases of due runs.
+const (
+	routedWhenDue rule = "delay in an exchange"
+	messageOwed   rule = "message owed to a target that is full"
+)
+
+// dueCases must all happen in the due runs.
+var dueCases = []rule{routedWhenDue, messageOwed, severalTargets, copyRecorded, moveRepeated, targetFull, moveParked}
+
 // The cases of written runs.
 const (
 	writtenEvidence   rule = "written evidence of several replicas"

@@ -57,6 +57,10 @@ func (c *cluster) bindForDeadLetters(name string, remove bool) {
 		Verb: control.Apply, Kind: control.KindExchange, Name: retryExchange, Exchange: new(control.ExchangeSpec),
 		At: c.unixMilli(),
 	}})
+	c.bind(name, remove)
+}
+
+func (c *cluster) bind(name string, remove bool) {
 	c.registry.commit(control.Command{Bind: &control.Bind{
 		Exchange: retryExchange, Remove: remove, Bindings: []control.Binding{{Queue: name, Key: retryKey}},
 	}})

@@ -119,6 +119,8 @@
 // full, written, or have fewer replicas, and the binding of one comes and goes. Each dead letter must arrive exactly
 // once in the two others. In a third of the seeds, the cluster gets the version for that during the run.
 //
+// In the due run (duerun.go), the source is the queue of a delayed exchange. No message may leave it before its time.
+//
 // # Rollback runs
 //
 // The rollback run (rollbackrun.go) puts a node's disk back to an earlier state, once or twice, among other faults.

@@ -30,7 +30,12 @@ func (c *cluster) addFanOutQueues() {
 		}
 		return c.addQueue(spec)
 	}
-	source := add(size, pick(c.loop, []uint64{0, 30}))
+	var source *group
+	if c.o.due {
+		source = c.addDelayQueue()
+	} else {
+		source = add(size, pick(c.loop, []uint64{0, 30}))
+	}
 	for _, i := range c.rng.Perm(2) {
 		source.bound = append(source.bound, add([]int{size, pick(c.loop, []int{1, 3})}[i], pick(c.loop, []uint64{0, 0, 6})))
 	}

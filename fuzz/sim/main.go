@@ -31,7 +31,7 @@ func command(args []string, out io.Writer) error {
 	runs := f.String("runs", "all", "the runs of each seed: plain, work (queues with a policy), written (replicated "+
 		"queues that acknowledge before they flush), maintenance (planned events), keys (idempotency keys), "+
 		"exchanges (routed messages), cycles (retry loops), fanout (dead letters for several queues), "+
-		"rollback (disks that are put back), redo (nodes with a redo file), "+
+		"due (a delayed exchange), rollback (disks that are put back), redo (nodes with a redo file), "+
 		"growth (joins, repairs and drains on disks of different sizes), both (plain and work) or all")
 	written := f.Bool("written", false, "the same as --runs written")
 	if err := f.Parse(args); err != nil {
@@ -44,7 +44,7 @@ func command(args []string, out io.Writer) error {
 	}
 	if len(kindsOf(*runs)) == 0 {
 		return fmt.Errorf("--runs is %q, and must be plain, work, written, maintenance, keys, exchanges, cycles, fanout, "+
-			"rollback, growth, redo, both or all", *runs)
+			"due, rollback, growth, redo, both or all", *runs)
 	}
 	named := false
 	f.Visit(func(x *flag.Flag) { named = named || x.Name == "seeds" })

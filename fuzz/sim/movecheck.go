@@ -10,6 +10,7 @@ import (
 	"weida/broker/queue"
 	"weida/broker/wire"
 	"weida/internal/protocol/deaths"
+	"weida/internal/protocol/schedule"
 	"weida/raftstore"
 )
 
@@ -92,7 +93,9 @@ func (k *checker) sent(r *replica, to engine.MoveTarget, out engine.MoveMessage,
 		return nil
 	}
 	want := t.m.headers
-	if t.selected {
+	if source.model.routesDue() {
+		want = want.With(schedule.HeaderHeld, "")
+	} else if t.selected {
 		if k.checkMovedDelay(r, t, out); want.Get(wire.HeaderOriginQueue) == to.Name {
 			want = k.countedHeaders(r, &tracked{stored: t.stored}, queue.MoveStamp{}, out.Headers)
 		}
@@ -155,6 +158,9 @@ func (m *model) moved(c *appliedCommand, t *tracked) {
 		m.counts.Redriven++
 		m.count(redriven)
 	} else {
+		if m.routesDue() { // like a publish, it is as safe as its queues
+			need = m.k.committedEvidence(m.k.boundTo(m.g)[0].id)
+		}
 		m.counts.DeadLettered++
 		m.count(deadLettered + t.dead.String())
 		m.reachedAll(t)

@@ -118,6 +118,7 @@ var mutationList = []mutation{
 	bugOf(leverOptions, "removeDespiteHeld", "O3", "a removal goes on although a message is held or gone"),
 	bugOf(fanOutOptions, "firstTarget", "W10", "a dead letter leaves after its first copy"),
 	bugOf(fanOutOptions, "forgetCopy", "W6", "a queue does not record a copy"),
+	bugOf(dueOptions, "earlyDue", "W2", "an exchange routes a message 2 ms before it is due"),
 	bugOf(maintenanceOptions, "noResume", "M1", "a queue ignores the token of a consumer"),
 	bugOf(maintenanceOptions, "withdrawFails", "M1", "a withdrawal is a release"),
 	bugOf(maintenanceOptions, "withdrawSeen", "H2",
@@ -238,7 +239,7 @@ func (m bugName) items(items []raftstore.Item) []raftstore.Item {
 			c = queue.Command{Kind: queue.Publish}
 		case m == "again" && c.Kind == queue.Settle && c.Verb == queue.Accept && c.Offset%20 == 0 && c.Attempt == 1:
 			c.Verb = queue.Release
-		case m == "shortDelay" && items[i].HasBody && c.Delay > 2:
+		case (m == "shortDelay" || m == "earlyDue") && items[i].HasBody && c.Delay > 2:
 			c.Delay -= 2
 		case m == "lowPriority" && c.Priority == wire.PriorityMax:
 			c.Priority = 1

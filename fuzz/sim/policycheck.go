@@ -216,6 +216,8 @@ func (m *model) command(c *appliedCommand, effects []queue.Effect) {
 		}
 	case queue.EndMove:
 		m.moveKept(c, effects[0])
+	case queue.Owe:
+		m.count(messageOwed)
 	case queue.ParkMove:
 		m.moveParked(effects[0])
 	case queue.AbortMove:
@@ -317,7 +319,7 @@ func (m *model) assigned(c *appliedCommand, t *tracked, e queue.Effect) {
 		return
 	case t.holder != nil || t.move != nil || t.left:
 		m.k.fail("W3 g%d: %v is assigned while it is under delivery, being moved or gone", m.g, t.m)
-	case t.doomed != 0 || t.dead != 0:
+	case t.doomed != 0 || t.dead != 0 || m.routesDue():
 		m.k.fail("W3 g%d: %v is assigned for attempt %d, and is dead: %v", m.g, t.m, e.Attempt, cmp.Or(t.dead, t.doomed))
 	case e.Attempt != t.attempts+1:
 		m.k.fail("Q6c g%d: %v is assigned for attempt %d after %d attempts", m.g, t.m, e.Attempt, t.attempts)
@@ -460,6 +462,9 @@ func (m *model) died(t *tracked) queue.DeadReason {
 	t.wait = span{}
 	if t.doomed != 0 {
 		return t.doomed
+	}
+	if m.routesDue() {
+		return m.becameDue(t)
 	}
 	if t.surplus {
 		m.checkDrop(t)

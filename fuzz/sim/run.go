@@ -31,6 +31,7 @@ var runKinds = []runKind{
 	{"exchanges", exchangeOptions, exchangeCases},
 	{"cycles", cycleOptions, cycleCases},
 	{"fanout", fanOutOptions, fanOutCases},
+	{"due", dueOptions, dueCases},
 	{"rollback", rollbackOptions, rollbackCases},
 	{"growth", growthOptions, growthCases},
 	{"history", historyOptions, historyCases},
@@ -51,6 +52,8 @@ func (o *options) runName() string {
 		return "exchanges"
 	case o.cycles:
 		return "cycles"
+	case o.due:
+		return "due"
 	case o.fanOut:
 		return "fanout"
 	case o.history:

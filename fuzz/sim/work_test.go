@@ -55,6 +55,11 @@ func TestFanOutRunsCheckEveryRule(t *testing.T) {
 	cover(t, fanOutOptions, fanOutCases)
 }
 
+func TestDueRunsCheckEveryRule(t *testing.T) {
+	tier.Search(t)
+	cover(t, dueOptions, dueCases)
+}
+
 // A work run of a random seed breaks no rule, and is the same when it is repeated.
 func TestSameWorkSeed(t *testing.T) {
 	tier.Search(t)

@@ -78,7 +78,7 @@ func (c *cluster) startWork() {
 		} else if c.o.cycles || g.bound != nil {
 			c.holdMoves(g)
 		}
-		if c.chance(4) { // messages from before the policy
+		if c.chance(4) && !c.o.due { // messages from before the policy
 			c.after(c.between(0, 2*second), func() { c.changePolicy(g) })
 		} else {
 			c.changePolicy(g)
@@ -119,6 +119,10 @@ func (l *loop) drawDuration(zeroOneIn int, most micros) control.Duration {
 
 // changePolicy gives a queue a new policy, once the cluster version allows one.
 func (c *cluster) changePolicy(g *group) {
+	if c.o.due && g.bound != nil {
+		c.bindForDue(g)
+		return
+	}
 	needsMore := c.o.cycles && !g.startsCycle || g.bound != nil // it closes a cycle, or has an exchange
 	v := c.registry.state.ClusterVersion()
 	if v < control.DeliveryVersion || needsMore && v < control.MaintenanceVersion {
