@@ -99,7 +99,7 @@ func (p Principal) MayExchange(a Action, exchange string) bool {
 
 // MayBindByPublish reports whether the principal may bind a queue or an exchange without the permission admin on it.
 func (p Principal) MayBindByPublish(target string) bool {
-	return p.RabbitMQUser && p.MayExchange(Publish, target) && !routing.IsReplyQueue(target)
+	return p.RabbitMQUser && p.MayExchange(Publish, target) && !routing.IsOwnQueue(target)
 }
 
 func (p Permissions) allow(a Action, name string) bool {
