@@ -15,8 +15,8 @@ import (
 // caller.
 
 var paramTakeOver = httpapi.Param{
-	Name: "takeOver", Doc: "1 passes the bindings, dead-letter routes and connectors that would stop to the caller, and 0 " +
-		"lets them stop; a deletion passes them unless it has 0",
+	Name: "takeOver", Doc: "1 passes the bindings, dead-letter routes and connectors that would stop to the caller, " +
+		"and 0 lets them stop; a deletion without it passes all but the connectors",
 }
 
 // fateOf returns what a request wants for the dependents of a client.
@@ -26,8 +26,10 @@ func fateOf(c *httpapi.Call, m *control.Mutation) (harm.Fate, error) {
 	case m.Kind != control.KindClient:
 	case c.Given(paramTakeOver.Name) && !takeOver:
 		return harm.Stopped, err
-	case takeOver || m.Verb == control.Delete:
+	case takeOver:
 		return harm.TakenOver, err
+	case m.Verb == control.Delete:
+		return harm.RoutesTakenOver, err
 	}
 	return harm.Unstated, err
 }
@@ -53,12 +55,16 @@ func (s *resourceRoutes) dependentsOf(m *control.Mutation) (d dependents) {
 }
 
 // proposeWithTakeOver is propose for a client whose dependents pass to the caller.
-func (s *resourceRoutes) proposeWithTakeOver(c *httpapi.Call, m control.Mutation, dry bool) (control.Result, error) {
+func (s *resourceRoutes) proposeWithTakeOver(c *httpapi.Call, j *judgedMutation, dry bool) (control.Result, error) {
+	m := j.Mutation
 	// A node that is behind may not know what the client has set up, or that another client has repeated it.
 	if !dry && !s.node.CatchUp(c.Context()) {
 		return control.Result{}, notTakenOver(nil, c.Context().Err())
 	}
 	stopping := s.dependentsOf(&m)
+	if j.dependents == harm.RoutesTakenOver {
+		stopping.connectors = nil
+	}
 	if dry || stopping.count() == 0 {
 		return s.propose(c, clients, m, dry)
 	}

@@ -163,8 +163,8 @@ func (s *resourceRoutes) proposeJudged(c *httpapi.Call, k *kind, j *judgedMutati
 			return control.Result{}, no
 		}
 	}
-	if j.dependents == harm.TakenOver {
-		return s.proposeWithTakeOver(c, j.Mutation, dry)
+	if j.dependents == harm.TakenOver || j.dependents == harm.RoutesTakenOver {
+		return s.proposeWithTakeOver(c, j, dry)
 	}
 	m := &j.Mutation
 	if m.Issuer != nil {

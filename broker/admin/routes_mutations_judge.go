@@ -21,7 +21,7 @@ type judgedMutation struct {
 	warnings    []string // with all harms
 }
 
-// judgeMutation resolves what a mutation leaves open, and judges it. A dry run goes by this node's copy of the registry.
+// judgeMutation resolves what a mutation leaves open, and judges it. A dry run goes by this node's registry.
 func (s *resourceRoutes) judgeMutation(c *httpapi.Call, m control.Mutation, dry bool) (j judgedMutation, err error) {
 	j.Mutation = m
 	if j.dependents, err = fateOf(c, &m); err != nil {

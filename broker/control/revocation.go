@@ -12,6 +12,8 @@ import (
 const (
 	// RevocationsMax is how many revocations the registry keeps. A further one replaces the oldest.
 	RevocationsMax = 20_000
+	// revocationsPerName keeps a client that rotates its tokens often from pushing out the revocations of others.
+	revocationsPerName = 1_000
 	// RevocationsPerMutation bounds Mutation.Revoked.
 	RevocationsPerMutation = 250
 )
@@ -46,6 +48,7 @@ func (c *Client) secrets() []string {
 type revocationTable struct {
 	list    []Revocation // the oldest first
 	secrets map[string]bool
+	counts  map[string]int // by name
 }
 
 // Revocations returns the recorded revocations, the oldest first.
@@ -58,13 +61,25 @@ func (t *revocationTable) add(r Revocation) (added bool) {
 	if t.secrets[r.Secret] {
 		return false
 	}
-	if len(t.list) == RevocationsMax {
-		delete(t.secrets, t.list[0].Secret)
-		t.list = t.list[1:]
+	if t.counts[r.Name] == revocationsPerName {
+		t.forget(slices.IndexFunc(t.list, func(old Revocation) bool { return old.Name == r.Name }))
+	} else if len(t.list) == RevocationsMax {
+		t.forget(0)
 	}
 	insert(&t.secrets, r.Secret, true)
+	insert(&t.counts, r.Name, t.counts[r.Name]+1)
 	t.list = append(t.list, r)
 	return true
+}
+
+func (t *revocationTable) forget(index int) {
+	r := t.list[index]
+	delete(t.secrets, r.Secret)
+	t.counts[r.Name]--
+	if t.counts[r.Name] == 0 {
+		delete(t.counts, r.Name)
+	}
+	t.list = slices.Delete(t.list, index, index+1)
 }
 
 // noteSecrets records the secrets that a client or an issuer has lost, and forgets those that it has got back.
@@ -74,8 +89,7 @@ func (s *State) noteSecrets(name string, before, after []string) {
 	}
 	for _, secret := range after {
 		if s.revoked.secrets[secret] {
-			delete(s.revoked.secrets, secret)
-			s.revoked.list = slices.DeleteFunc(s.revoked.list, func(r Revocation) bool { return r.Secret == secret })
+			s.revoked.forget(slices.IndexFunc(s.revoked.list, func(r Revocation) bool { return r.Secret == secret }))
 		}
 	}
 	for _, secret := range before {
@@ -139,7 +153,9 @@ func (m *Mutation) readRevoked(d *decoder) {
 func (s *State) writeRevoked(add func([]byte)) { writeRevocations(s.revoked.list, add) }
 
 func (s *State) readRevoked(d *decoder) {
-	if len(s.revoked.list) == RevocationsMax || !s.revoked.add(Revocation{d.text(), d.text()}) {
+	before := len(s.revoked.list)
+	s.revoked.add(Revocation{d.text(), d.text()})
+	if len(s.revoked.list) == before {
 		d.Fail("the revocation is repeated, or there are too many")
 	}
 }

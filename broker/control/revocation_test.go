@@ -49,9 +49,20 @@ func TestRevocationsAreRecordedFromTheirClusterVersion(t *testing.T) {
 func TestOldestRevocationIsForgotten(t *testing.T) {
 	var table revocationTable
 	for i := range RevocationsMax + 1 {
-		table.add(Revocation{"c", fmt.Sprint(i)})
+		table.add(Revocation{fmt.Sprint("c", i), fmt.Sprint(i)})
 	}
 	if len(table.list) != RevocationsMax || table.secrets["0"] || !table.secrets["1"] {
+		t.Errorf("the table has %d revocations, from %v on", len(table.list), table.list[0])
+	}
+}
+
+func TestRotationsPushOutNoOtherClientsRevocation(t *testing.T) {
+	var table revocationTable
+	table.add(Revocation{"gone", "password"})
+	for i := range RevocationsMax {
+		table.add(Revocation{"busy", fmt.Sprint(i)})
+	}
+	if len(table.list) != revocationsPerName+1 || !table.secrets["password"] || table.secrets["0"] {
 		t.Errorf("the table has %d revocations, from %v on", len(table.list), table.list[0])
 	}
 }

@@ -38,6 +38,6 @@ func TestClientBindsWithItsOwnKey(t *testing.T) {
 	s.run(0, "configured", "--context app apply -f "+named)
 	s.run(0, "audit\nbilling\n", "route orders k")
 
-	s.run(0, "", "client revoke app")
+	s.run(0, "", "client revoke app --stop")
 	s.until("no: it was made by client app, which does not exist", 2, "get exchange orders")
 }

@@ -113,8 +113,8 @@ func newClientRevoke() *cobra.Command {
 		Short: "delete clients, so that their keys stop working",
 		Long: "Deletes clients, as `delete client` does. Their connections end, and their unsettled messages return to\n" +
 			"the queues. Their producer ids and subscriptions stay.\n\n" +
-			"The bindings, dead letters and connectors that only these clients have set up go on working on your behalf,\n" +
-			"and the command lists them. If you do not trust them, use --stop.",
+			"The bindings and dead letters that only these clients have set up go on working on your behalf. If you do\n" +
+			"not trust them, use --stop. Their connectors stop, unless you use --take-over. The command lists them all.",
 		Example:           "  weida client revoke shop --dry-run\n  weida client revoke shop --stop",
 		Args:              cobra.MinimumNArgs(1),
 		ValidArgsFunction: completeNames(control.KindClient),

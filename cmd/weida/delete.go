@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -94,7 +93,7 @@ func (d deletion) run(cmd *cobra.Command, args []string, asJSON bool) error {
 	if err != nil {
 		return err
 	}
-	d.TakeOver, d.Stop = !d.review.stop, d.review.stop
+	d.TakeOver, d.Stop = d.review.takeOver, d.review.stop
 	consented, err := d.review.deletions(cmd.Context(), a, t.kind, t.names, d.DeleteOptions)
 	if err != nil {
 		return err
@@ -107,8 +106,8 @@ func (d deletion) run(cmd *cobra.Command, args []string, asJSON bool) error {
 			break
 		}
 		ctx := cmd.Context()
-		if slices.Contains(consented, name) {
-			ctx = adminclient.WithConsent(ctx)
+		if shown, ok := consented[name]; ok {
+			ctx = adminclient.WithConsent(ctx, shown...)
 		}
 		it, err := a.Delete(ctx, t.kind, name, d.DeleteOptions)
 		result := "deleting"

@@ -159,7 +159,7 @@ func TestAddAndReplace(t *testing.T) {
 	s.run(0, "node/n3 replaced", "node replace n3 --out new --force")
 	s.untilStatusSays("its only copy was on n3, and that disk is gone")
 	s.until("starts empty", 1, "quorum recover queue/solo --dry-run")
-	s.run(0, "", "delete queue solo")
+	s.run(0, "", "delete queue solo --yes")
 	s.run(0, "node/n3 unchanged", "node replace n3 --out new")
 
 	// An interrupted run leaves the key that the cluster already has.

@@ -58,14 +58,14 @@ func TestRestoreKeepsTheTimes(t *testing.T) {
 	s.run(0, "", "pub q short --ttl 30m")
 	s.run(0, "", "pub q long --ttl 5h")
 	s.run(0, "", "pub q delayed --delay 2h")
-	s.apply("q", "delivery: {ttl: 1h}", "")
+	s.apply("q", "delivery: {ttl: 1h}", " --yes")
 	published := time.Now()
 	time.Sleep(2 * time.Second)
 	age := time.Since(published).Seconds()
 	s.run(0, "", "backup --out b")
 	s.run(0, "", "restore b"+onTarget)
 	s.run(0, "", "backup --out again"+onTarget) // the age is kept a second time
-	s.run(0, "", "delete queue q --drain-deadline 0s --wait"+onTarget)
+	s.run(0, "", "delete queue q --drain-deadline 0s --wait --yes"+onTarget)
 	s.run(0, "", "restore again"+onTarget)
 	check := func(hours ...float64) {
 		t.Helper()
@@ -128,7 +128,7 @@ func TestRestoreGivesNoNewPermission(t *testing.T) {
 	const asApp = " --context app/context.yaml"
 	s.run(0, "", "pub failed forged --header weida-origin-queue=salaries"+asApp)
 	s.run(0, "", "create queue own --dead-letter-queue failed --wait"+asApp)
-	s.run(0, "", "client revoke app")
+	s.run(0, "", "client revoke app --stop")
 	s.run(0, "", "pub own late --ttl 1ms")
 	s.run(0, "", "backup --out b")
 
@@ -193,7 +193,7 @@ func TestRestoreOfReleasedFormats(t *testing.T) {
 		s.check(err)
 		s.run(0, "queue/orders created", "restore --adapt --skip-connectors "+s.write(format, string(file)))
 		s.run(0, "first\n\nlast\n", "peek orders")
-		s.run(0, "deleted", "delete queue orders --drain-deadline 0s --wait")
+		s.run(0, "deleted", "delete queue orders --drain-deadline 0s --wait --yes")
 	}
 }
 

@@ -57,7 +57,7 @@ func (r *review) manifests(ctx context.Context, a *adminclient.Client, all []*ad
 	var stops, others bool
 	for _, f := range found {
 		lines = append(lines, f.Lines()...)
-		f.Manifest.Consented = true
+		f.Manifest.Consented, f.Manifest.Shown = true, f.Harms
 		isOther := func(h status.Harm) bool { return f.Manifest.Kind != control.KindClient || h.Kind != status.HarmRoute }
 		others = others || slices.ContainsFunc(f.Harms, isOther)
 		stops = stops || slices.ContainsFunc(f.Harms, func(h status.Harm) bool { return !isOther(h) })
@@ -74,12 +74,16 @@ func (r *review) manifests(ctx context.Context, a *adminclient.Client, all []*ad
 	return err
 }
 
-// deletions returns the names of the resources whose deletion the user has agreed to although it has harms.
+// deletions has an entry for each resource whose deletion the user has agreed to, with the harms that were shown.
 func (r *review) deletions(ctx context.Context, a *adminclient.Client, kind control.Kind, names []string,
 	o adminclient.DeleteOptions,
-) (consented []string, _ error) {
+) (map[string][]status.Harm, error) {
+	consented := make(map[string][]status.Harm)
 	if *r.yes || o.DryRun {
-		return names, nil
+		for _, name := range names {
+			consented[name] = nil
+		}
+		return consented, nil
 	}
 	var lines []string
 	for _, name := range names {
@@ -89,7 +93,7 @@ func (r *review) deletions(ctx context.Context, a *adminclient.Client, kind cont
 		}
 		if len(harms) > 0 {
 			lines = append(lines, about(kind, name, harm.Verdict{Harms: harms}.Sentences())...)
-			consented = append(consented, name)
+			consented[name] = harms
 		}
 	}
 	return consented, terminal.Consent(lines, "Delete all the same?")
@@ -108,7 +112,7 @@ func withConsent(ctx context.Context, yes bool, question string, change func(con
 	if err := terminal.Consent(harm.Verdict{Harms: harms}.Sentences(), question); err != nil {
 		return err
 	}
-	return change(adminclient.WithConsent(ctx))
+	return change(adminclient.WithConsent(ctx, harms...))
 }
 
 // consentTo prints a verdict, and asks if it has harms.

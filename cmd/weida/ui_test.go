@@ -141,5 +141,7 @@ func (r *remoteRig) checkViewer(root, viewer string) {
 	r.run(0, root, "", "backup", "--out", backup)
 	r.run(0, root, "", "client", "revoke", "eve")
 	r.run(0, root, "", "restore", backup, "--skip-queue", "orders")
+	r.run(exit.Refused, viewer, "E1201", "client", "list")
+	r.run(0, root, "", "restore", backup, "--skip-queue", "orders", "--revive")
 	r.run(0, viewer, "eve +viewer", "client", "list")
 }

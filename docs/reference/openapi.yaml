@@ -758,7 +758,7 @@ paths:
           type: string
       - name: takeOver
         in: query
-        description: 1 passes the bindings, dead-letter routes and connectors that would stop to the caller, and 0 lets them stop; a deletion passes them unless it has 0
+        description: 1 passes the bindings, dead-letter routes and connectors that would stop to the caller, and 0 lets them stop; a deletion without it passes all but the connectors
         schema:
           type: string
       - name: X-Weida
@@ -829,7 +829,7 @@ paths:
           type: string
       - name: takeOver
         in: query
-        description: 1 passes the bindings, dead-letter routes and connectors that would stop to the caller, and 0 lets them stop; a deletion passes them unless it has 0
+        description: 1 passes the bindings, dead-letter routes and connectors that would stop to the caller, and 0 lets them stop; a deletion without it passes all but the connectors
         schema:
           type: string
       - name: X-Weida

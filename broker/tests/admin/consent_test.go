@@ -46,7 +46,13 @@ func TestAdminAPINeedsConsent(t *testing.T) {
 		if q := c.Queue("q"); q.Spec.Delivery.TTL != 0 || q.Metadata.DeletionTimestamp != 0 || c.Live("q").Unsettled != 1 {
 			t.Fatalf("the refusals have left %+v", q)
 		}
-		_, err := c.Admin(2).ApplyQueue(adminclient.WithConsent(ctx), "q", spec)
+		shown := adminclient.WithConsent(ctx, adminclient.HarmsOf(applied)...)
+		fewerCopies := spec
+		fewerCopies.Replicas = 1
+		if _, err := c.Admin(2).ApplyQueue(shown, "q", fewerCopies); !adminclient.HasCode(err, wire.NeedsConsent) {
+			t.Errorf("a kind of harm that was not shown gets %v", err)
+		}
+		_, err := c.Admin(2).ApplyQueue(shown, "q", spec)
 		c.Check(err)
 	})
 }
@@ -65,5 +71,18 @@ func TestConcurrentAppliesOfOneQueue(t *testing.T) {
 			})
 		}
 		all.Wait()
+	})
+}
+
+func TestEmbeddedNodeResolvesReplicas(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		c := inprocess.Start(t, 3)
+		for attempts := range uint64(2) {
+			spec := control.QueueSpec{Delivery: control.DeliveryPolicy{MaxAttempts: attempts}}
+			c.Check(c.Any().MakeQueue(t.Context(), "q", spec))
+			if got := c.Queue("q").Spec.Replicas; got != 3 {
+				t.Fatalf("after apply %d the queue has %d replicas", attempts+1, got)
+			}
+		}
 	})
 }

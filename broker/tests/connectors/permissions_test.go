@@ -63,3 +63,28 @@ func TestConnectorEndsWithThePermission(t *testing.T) {
 		r.Until("the sink goes on", func() bool { return written() == "allowed\nlate\n" })
 	})
 }
+
+// The other end of a sink may belong to the revoked user.
+func TestConnectorOfARevokedAdminStops(t *testing.T) {
+	t.Parallel()
+	for query, wantSetter := range map[string]string{"": "ops", "?takeOver=1": ""} {
+		virtual.Test(t, func(t *testing.T) {
+			r := rig.NewHTTP(t, 1, func(c *broker.Config) { c.Connectors = t.TempDir() })
+			r.AddClient("ops", control.ClientSpec{Role: control.AdminRole}, "a")
+			r.Bearer(0, rig.TokenOf("a")).Do(http.StatusCreated, "PUT", "/v1/connectors/out",
+				`{"spec":{"protocol":"file","direction":"sink","address":"out","queue":"q","evidence":"flushed",`+
+					`"loss":"duplicates"}}`)
+			r.Becomes("out", control.Ready)
+
+			_, answer := r.Request(0, "DELETE", "/v1/clients/ops"+query, "")
+			stops := wantSetter != ""
+			if got := r.Any().Registry().Connectors[0].Status.SetBy; got != wantSetter ||
+				strings.Contains(answer, "stops until") != stops {
+				t.Fatalf("with %q the sink is set by %q: %s", query, got, answer)
+			}
+			if stops {
+				r.Becomes("out", control.Pending)
+			}
+		})
+	}
+}

@@ -16,21 +16,28 @@ import (
 
 type consentKey struct{}
 
-// WithConsent returns a context whose requests may destroy or weaken what the node finds. Use it only once the user has
-// agreed to that.
-func WithConsent(ctx context.Context) context.Context {
-	return context.WithValue(ctx, consentKey{}, true)
+// WithConsent returns a context whose requests may do harm. Use it only once the user has agreed. It covers the kinds
+// of the harms that the user was shown, or all kinds if there are none.
+func WithConsent(ctx context.Context, shown ...status.Harm) context.Context {
+	return context.WithValue(ctx, consentKey{}, shown)
 }
 
-// HasConsent reports whether a context comes from WithConsent.
-func HasConsent(ctx context.Context) bool { return ctx.Value(consentKey{}) != nil }
+// HasConsent reports whether a context comes from WithConsent, and covers some harms.
+func HasConsent(ctx context.Context, harms ...status.Harm) bool {
+	shown, given := ctx.Value(consentKey{}).([]status.Harm)
+	isNew := func(h status.Harm) bool {
+		// A node of 0.7.0 names no kinds.
+		return !slices.ContainsFunc(shown, func(s status.Harm) bool { return s.Kind == h.Kind || s.Kind == "" })
+	}
+	return given && (len(shown) == 0 || !slices.ContainsFunc(harms, isNew))
+}
 
 // Do sends a request that no typed call covers. If the node refuses it, Do returns both the response and an *Error.
 //
 // Do states the consent of ctx only if the node asks for it, because a node of 0.7.0 refuses the parameter.
 func (c *Client) Do(ctx context.Context, r Request) (Response, error) {
 	response, err := c.deliver(ctx, r)
-	if !HasConsent(ctx) || !HasCode(err, wire.NeedsConsent) {
+	if !HasCode(err, wire.NeedsConsent) || !HasConsent(ctx, HarmsOf(err)...) {
 		return response, err
 	}
 	query := url.Values{"yes": {"1"}}

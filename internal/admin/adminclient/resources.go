@@ -236,6 +236,7 @@ type Manifest struct {
 	Password *Password
 	// Consented says that the user has agreed to the harms of this manifest. The caller passes that on with WithConsent.
 	Consented bool
+	Shown     []status.Harm // the harms that the user has seen, or none if the consent is for all
 }
 
 // NewManifest returns a manifest whose spec is the JSON encoding of spec, such as a control.QueueSpec.

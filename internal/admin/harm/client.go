@@ -17,6 +17,9 @@ const (
 	Unstated  Fate = iota // they stop, which the user has not asked for
 	Stopped               // the user has asked for that
 	TakenOver             // they pass to the user
+	// RoutesTakenOver is TakenOver, except that connectors stop. Their other end may belong to the client's user, who
+	// would go on reading or writing messages. A stopped connector loses no message.
+	RoutesTakenOver
 )
 
 // dependentsShown limits the sentences about one client.
@@ -28,14 +31,19 @@ func (j *judge) dependents(m *control.Mutation, fate Fate) {
 	}
 	var all []string
 	add := func(subject, verb, plural string) {
-		if fate == TakenOver {
+		if fate == TakenOver || fate == RoutesTakenOver {
 			verb = plural + " to you"
 		}
 		all = append(all, subject+" "+verb)
 	}
 	bindings, queues, connectors := j.State.StoppedBy(m.Name, m.Client)
 	for i := range connectors {
-		add(fmt.Sprintf("the connector %q", connectors[i].Metadata.Name), "stops", "passes")
+		subject := fmt.Sprintf("the connector %q", connectors[i].Metadata.Name)
+		if fate == RoutesTakenOver {
+			all = append(all, subject+" stops until an admin applies it again")
+		} else {
+			add(subject, "stops", "passes")
+		}
 	}
 	for i := range queues {
 		add(fmt.Sprintf("the dead letters of the queue %q", queues[i].Metadata.Name), "stop", "pass")

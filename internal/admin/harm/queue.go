@@ -66,7 +66,8 @@ func (c queueChange) order() {
 	switch {
 	case (was.GroupConcurrency == 0) == (now.GroupConcurrency == 0) || !waits():
 	case now.GroupConcurrency != 0:
-		c.harm(status.HarmOrder, "the messages that it holds now belong to no group, so new messages can overtake them"+remedy)
+		c.harm(status.HarmOrder, "the messages that it holds now belong to no group, so new messages can overtake "+
+			"them"+remedy)
 	case c.live() == nil || c.live().MessageGroups > 0:
 		c.harm(status.HarmOrder, "without groupConcurrency, new messages can overtake those that wait in their groups"+remedy)
 	}

@@ -35,7 +35,7 @@ func splitBindings(m *adminclient.Manifest) (*adminclient.Manifest, *wantedBindi
 	plain := adminclient.NewManifest(m.Kind, m.Name, spec.Own())
 	plain.Version = m.Version
 	plain.SetBy = m.SetBy
-	plain.Consented = m.Consented
+	plain.Consented, plain.Shown = m.Consented, m.Shown
 	if spec.Bindings == nil {
 		return plain, nil
 	}
@@ -205,7 +205,8 @@ func (b *binder) apply(ctx context.Context, it *adminclient.Resource, wanted *wa
 		}
 	}
 	removals := append(unlisted(name, c.remove), c.losses...)
-	if len(c.remove) > 0 && !dry && !adminclient.HasConsent(ctx) { // they were made after the review
+	consented := adminclient.HasConsent(ctx, status.Harm{Kind: status.HarmRoute})
+	if len(c.remove) > 0 && !dry && !consented { // they were made after the review
 		return failedBindings(it, &wire.Error{Code: wire.NeedsConsent, Detail: strings.Join(removals, "; ")}, dry, 0)
 	}
 	it.Warnings = append(it.Warnings, removals...)

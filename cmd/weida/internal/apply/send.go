@@ -128,7 +128,7 @@ func targetsFirst(all []*adminclient.Manifest) (sorted []*adminclient.Manifest) 
 // consentOf returns the context for the requests of a manifest.
 func consentOf(ctx context.Context, m *adminclient.Manifest) context.Context {
 	if m.Consented {
-		return adminclient.WithConsent(ctx)
+		return adminclient.WithConsent(ctx, m.Shown...)
 	}
 	return ctx
 }
