@@ -169,9 +169,12 @@ func (p *deadLetterPlanner) add(msg *queue.Message, route *deadLetterRoute, need
 	case need.target == nil || plan.finished != nil:
 	case plan.target == nil || need.target.Metadata.UID == plan.target.Metadata.UID:
 		delays, trusted := p.m.isDelayed(msg, need.target), p.m.keepsOrigin(msg)
-		if plan.target != nil && (delays != plan.stamp.Delays || trusted != plan.stamp.TrustedOrigin) {
+		restored := plan.stamp.Due && p.m.source.isRestored(msg.Offset)
+		differs := delays != plan.stamp.Delays || trusted != plan.stamp.TrustedOrigin || restored != plan.stamp.Restored
+		if plan.target != nil && differs {
 			return false // it begins the next move
 		}
+		plan.stamp.Restored = restored
 		plan.stamp.Delays = delays
 		plan.stamp.TrustedOrigin = trusted
 		plan.stamp.Keep = plan.stamp.Keep || need.keep // EndDead then removes those that need no further copy

@@ -83,7 +83,7 @@ func (c *Command) fieldsVersion() uint32 {
 	switch {
 	case c.Kind == Owe:
 		return feature.OwedMessages
-	case (c.Move != nil && c.Move.Stamp.Due) || isDueMover(c.Producer):
+	case (c.Move != nil && c.Move.Stamp.Due) || isDueMover(c.Producer) || IsRestoredMover(c.Producer):
 		return feature.DelayQueues
 	case c.Kind == DetachSparing:
 		return feature.SparedDeliveries

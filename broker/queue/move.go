@@ -30,8 +30,11 @@ func OverflowMoverID(source uint64) string { return overflowPrefix + strconv.For
 // IsOverflowMover reports whether a producer id is one of OverflowMoverID.
 func IsOverflowMover(id string) bool { return strings.HasPrefix(id, overflowPrefix) }
 
-// DueMoverID is MoverID for the messages of a delayed exchange whose headers any publisher may have written.
-func DueMoverID(source uint64) string { return duePrefix + strconv.FormatUint(source, 10) }
+// restoredPart comes before the uid in the producer id of a move with MoveStamp.Restored.
+const restoredPart = "restored/"
+
+// IsRestoredMover reports whether a producer id is that of a move with MoveStamp.Restored.
+func IsRestoredMover(id string) bool { return IsMover(id) && strings.Contains(id, restoredPart) }
 
 func isDueMover(id string) bool { return strings.HasPrefix(id, duePrefix) }
 

@@ -2,6 +2,7 @@ package queue
 
 import (
 	"encoding/binary"
+	"strconv"
 
 	"weida/internal/varint"
 )
@@ -34,20 +35,28 @@ type MoveStamp struct {
 	// Delays says that the dead letters pass a delayed exchange and ask it for a delay. It needs cluster version 11.
 	Delays bool
 
-	// Due says that the messages are those of a delayed exchange, and no dead letters. Their producer id is that of
-	// DueMoverID, unless TrustedOrigin says that their origins are trusted. Both need cluster version 12.
+	// Due says that the messages are those of a delayed exchange, and no dead letters. Their producer id vouches for
+	// the headers that name an origin only with TrustedOrigin. Both need cluster version 12.
 	Due, TrustedOrigin bool
+	// Restored, with Due, says that a restore has stored the messages. Their producer id says so too.
+	Restored bool
 }
 
 // Producer returns the producer id of a move with this stamp from the queue with a uid.
 func (m *MoveStamp) Producer(source uint64) string {
+	prefix := moverPrefix
 	switch {
 	case m.Overflow:
 		return OverflowMoverID(source)
-	case m.Due && !m.TrustedOrigin:
-		return DueMoverID(source)
+	case !m.Due:
+		return MoverID(source)
+	case !m.TrustedOrigin:
+		prefix = duePrefix
 	}
-	return MoverID(source)
+	if m.Restored {
+		prefix += restoredPart
+	}
+	return prefix + strconv.FormatUint(source, 10)
 }
 
 // hasValues reports whether the stamp has anything but flags.
@@ -56,10 +65,10 @@ func (m *MoveStamp) hasValues() bool {
 }
 
 // flagFields returns the flags in the order of their bits, from the lowest.
-func (m *MoveStamp) flagFields() [9]*bool {
+func (m *MoveStamp) flagFields() [10]*bool {
 	return [...]*bool{
 		&m.Keep, &m.Overflow, &m.DefaultExchange, &m.DefaultExchangeIfAMQP, &m.LargeHeaders, &m.MarksReturns,
-		&m.Delays, &m.Due, &m.TrustedOrigin,
+		&m.Delays, &m.Due, &m.TrustedOrigin, &m.Restored,
 	}
 }
 
@@ -83,7 +92,7 @@ func (m *MoveStamp) setFlags(bits uint64) bool {
 // suits reports whether the flags are valid for a move of dead messages, or else for any other move.
 func (m *MoveStamp) suits(dead bool) bool {
 	if dead {
-		return !m.MarksReturns && (m.Due || !m.TrustedOrigin)
+		return !m.MarksReturns && (m.Due || (!m.TrustedOrigin && !m.Restored))
 	}
 	return *m == MoveStamp{MarksReturns: true}
 }

@@ -22,7 +22,8 @@ func (s *session) isRestore(open *wire.OpenProducer) bool {
 // needsRedeliveryMark reports whether a worker may have seen a message before its first attempt. A restored message
 // may have been handled since its backup.
 func needsRedeliveryMark(assigned *queue.Effect) bool {
-	return assigned.Attempt == 1 && (assigned.Seen || strings.HasPrefix(assigned.Producer, restoreProducer))
+	restored := strings.HasPrefix(assigned.Producer, restoreProducer) || queue.IsRestoredMover(assigned.Producer)
+	return assigned.Attempt == 1 && (assigned.Seen || restored)
 }
 
 // checkRestored refuses a stream that would publish or deliver before the cluster's restore has ended. An application

@@ -48,6 +48,9 @@ func TestRestoreKeepsTheMessagesOfADelayedExchange(t *testing.T) {
 				if body := string(c.Body(d)); body != strconv.Itoa(i) || time.Since(began) < delay {
 					t.Errorf("delivery %d of %s is %s, after %v", i, queue, body, time.Since(began))
 				}
+				if !d.Redelivered() {
+					t.Errorf("delivery %d of %s is not marked", i, queue)
+				}
 				succeed(t, d.Accept(c.Ctx))
 			}
 		}
