@@ -46,7 +46,8 @@ func (s *session) setToken(what, client, expires string) {
 func (s *session) applyClient(what, client string, spec control.ClientSpec) {
 	spec.Role = control.AdminRole
 	m := adminclient.NewManifest(control.KindClient, client, spec)
-	s.operate(what, func(a *adminclient.Client) error { return errorOf(a.Apply(s.Ctx, m, adminclient.ChangeOptions{})) })
+	ctx := adminclient.WithConsent(s.Ctx) // the clients share passwords, which others may have revoked
+	s.operate(what, func(a *adminclient.Client) error { return errorOf(a.Apply(ctx, m, adminclient.ChangeOptions{})) })
 }
 
 // expireToken ends the token of a connection that holds a message. No other connection may end, and no message may
