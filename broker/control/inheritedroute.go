@@ -69,11 +69,14 @@ func (s *State) keepInherited(m, stated *Mutation) *Mutation {
 	return &kept
 }
 
-// leavesInheritedRoute returns why a dead letter's key may not lead to the queue with a name, or "". A restricted
-// setter that may publish there still lets it pass.
+// leavesInheritedRoute returns why a dead letter's key may not lead to the queue with a name, or "". That also holds
+// for an admin's own route in a virtual host, if publishers choose the key. A restricted setter that may publish there
+// still lets it pass.
 func (s *State) leavesInheritedRoute(source *Queue, name string, mayPublish func(setter string) bool) string {
 	allows := func(setter string) bool { return s.isRestricted(setter) && mayPublish(setter) }
-	if !source.Spec.isInherited() || allows(source.Status.SetBy) ||
+	_, hasFixedKey := source.Spec.Delivery.DeadLetterKey()
+	staysInside := source.Spec.isInherited() || (source.Spec.VirtualHost != "" && !hasFixedKey)
+	if !staysInside || allows(source.Status.SetBy) ||
 		slices.ContainsFunc(s.otherSetters[source.Metadata.UID], allows) {
 		return ""
 	}

@@ -173,7 +173,8 @@ func (p *Policy) fits(kind string) bool {
 	if p.Value.PartOf != "" { // its names have had its values, whatever their type
 		return to == targetOf(kind)
 	}
-	fits := to == applyToAll || to == targetOf(kind) || to == kind+"_queues" || (to == applyToQueues && kind == typeStream)
+	fits := to == applyToAll || to == targetOf(kind) || to == kind+"_queues" ||
+		(to == applyToQueues && kind == typeStream)
 	return fits && !slices.ContainsFunc(foreignKeys[kind], p.Value.Definition.has)
 }
 

@@ -3,6 +3,7 @@ package control
 import (
 	"encoding/json"
 	"maps"
+	"slices"
 	"strings"
 	"time"
 
@@ -22,15 +23,23 @@ func (q *Queue) takesPolicies() bool {
 	return !routing.IsReplyQueue(q.Metadata.Name) && !q.Spec.Delays && !q.Spec.PolicyRecord().Exempt
 }
 
-// recordedKeys returns the arguments of DeclaredArguments, under the keys of a policy.
-func (s *QueueSpec) recordedKeys() PolicyKeys {
+// recordedKeys returns the arguments of DeclaredArguments, under the keys of a policy. To save their decoding, it
+// returns none unless the text has one of some parts.
+func (s *QueueSpec) recordedKeys(parts ...string) PolicyKeys {
+	if !slices.ContainsFunc(parts, func(part string) bool { return strings.Contains(s.DeclaredArguments, part) }) {
+		return nil
+	}
 	return parseJSON[struct{ Arguments PolicyKeys }](s.DeclaredArguments).Arguments.ofArguments()
 }
 
 // declaredType returns the type of queue by which policies are matched.
 func (s *QueueSpec) declaredType() string {
-	if typ := s.recordedKeys().Text("queue-type"); !s.Stream && (typ == typeClassic || typ == typeQuorum) {
-		return typ
+	other := typeClassic
+	if s.RabbitMQType() == typeClassic {
+		other = typeQuorum
+	}
+	if !s.Stream && s.recordedKeys(other).Text("queue-type") == other {
+		return other
 	}
 	return s.RabbitMQType()
 }
@@ -54,22 +63,30 @@ func (q *Queue) statedKeys() PolicyKeys {
 			stated.setText(key, text)
 		}
 	}
-	maps.Copy(stated, q.Spec.recordedKeys())
+	maps.Copy(stated, q.Spec.recordedKeys(keyOverflow, keyStrategy, keyDeliveryLimit, "delayed-retry-"))
 	maps.DeleteFunc(stated, func(key string, _ json.RawMessage) bool {
-		leavesNoValue := key == keyOverflow || key == keyStrategy || strings.HasPrefix(key, "delayed-retry-")
+		leavesNoValue := key == keyOverflow || key == keyStrategy || strings.HasPrefix(key, "delayed-retry-") ||
+			(key == keyDeliveryLimit && stated.number(key) == unlimited)
 		return !leavesNoValue || stated.CheckKey(key, false) != nil
 	})
 	return stated
 }
 
-// effectiveQueue returns the spec of a declared queue under its policies.
-func effectiveQueue(q *Queue, policies matched) QueueSpec {
+// queue returns the spec of a declared queue under the policies of the set. spares lets a time to live from them spare
+// the messages that are present.
+func (set *policySet) queue(q *Queue, spares bool) QueueSpec {
+	if len(set.byPrefix[q.prefix()]) == 0 || !q.takesPolicies() {
+		return q.Spec
+	}
+	policies := set.match(q.Spec.declaredType(), q.prefix(), q.Metadata.Name)
 	if policies == (matched{}) {
 		return q.Spec
 	}
 	spec, record := q.under(policies.definition())
 	record.Policy = policies.policy.name()
 	record.OperatorPolicy = policies.operator.name()
+	own, now := &q.Spec.Delivery, &spec.Delivery
+	record.SparesPresent = spares && (now.TTL != own.TTL || now.TTLZero != own.TTLZero)
 	spec.Policies = record.String()
 	return spec
 }
@@ -145,14 +162,6 @@ func (o *option) combine(kind string, keepArguments bool, own, policy PolicyKeys
 		}
 	}
 	return wanted, changes
-}
-
-// queue returns the spec of a declared queue under the policies of the set.
-func (set *policySet) queue(q *Queue) QueueSpec {
-	if len(set.byPrefix[q.prefix()]) == 0 || !q.takesPolicies() {
-		return q.Spec
-	}
-	return effectiveQueue(q, set.match(q.Spec.declaredType(), q.prefix(), q.Metadata.Name))
 }
 
 // exchange returns the spec of a declared exchange under the policies of the set. Its own alternate exchange stays.

@@ -88,7 +88,8 @@ func (s *State) partsEndedBy(m *Mutation) (names []string) {
 	}
 	for _, d := range s.definitions.sorted {
 		p := s.policies.bySpec[d.Spec]
-		if p != nil && p != first && p.prefix == first.prefix && p.Operator == first.Operator && p.Value.PartOf == first.Name {
+		isPart := p != nil && p.prefix == first.prefix && p.Operator == first.Operator && p.Value.PartOf == first.Name
+		if isPart && p != first {
 			names = append(names, d.Metadata.Name)
 		}
 	}

@@ -1,9 +1,7 @@
 package control
 
 import (
-	"encoding/json"
 	"maps"
-	"slices"
 	"strings"
 
 	"weida/internal/protocol/routing"
@@ -45,7 +43,9 @@ func (r PolicyRecord) String() string {
 		return strings.TrimPrefix(text, "{}")
 	}
 	r.Definition = maps.Clone(r.Definition)
-	maps.DeleteFunc(r.Definition, func(key string, _ json.RawMessage) bool { return slices.Contains(keysWithoutEffect, key) })
+	for _, key := range keysWithoutEffect {
+		delete(r.Definition, key)
+	}
 	return jsonText(r)
 }
 
@@ -151,7 +151,8 @@ func (r *exchangeRecord) policy() string { return r.Policy + r.Absent + r.Import
 // RecordsOtherPolicy reports whether an exchange's spec records a policy, and not as an earlier spec does.
 func (s *ExchangeSpec) RecordsOtherPolicy(earlier *ExchangeSpec) bool {
 	now, was := parseJSON[exchangeRecord](s.DeclaredArguments), parseJSON[exchangeRecord](earlier.DeclaredArguments)
-	return now.policy() != "" && (now.policy() != was.policy() || now.Alternate != was.Alternate || now.Imported != was.Imported)
+	isSame := now.policy() == was.policy() && now.Alternate == was.Alternate && now.Imported == was.Imported
+	return now.policy() != "" && !isSame
 }
 
 // withoutPolicy returns the declared spec of the exchange with a name.

@@ -24,17 +24,6 @@ func (s *State) declaredQueue(q *Queue) *Queue {
 	return &declared
 }
 
-// effectiveSpec returns the spec of a declared queue under a set of policies.
-func (s *State) effectiveSpec(set *policySet, q *Queue) QueueSpec {
-	spec := set.queue(q)
-	if spec.Delivery.TTL != q.Spec.Delivery.TTL || spec.Delivery.TTLZero != q.Spec.Delivery.TTLZero {
-		record := spec.PolicyRecord()
-		record.SparesPresent = s.computesPolicies()
-		spec.Policies = record.String()
-	}
-	return spec
-}
-
 func (s *State) setSpec(q *Queue, spec QueueSpec) {
 	s.deadLetters.remove(q)
 	q.Spec = spec
@@ -52,7 +41,7 @@ func (s *State) addPolicies(q *Queue) {
 	if !s.computesPolicies() || q.Metadata.DeletionTimestamp != 0 {
 		return
 	}
-	if spec := s.effectiveSpec(&s.policies, q); spec.Policies != q.Spec.Policies {
+	if spec := s.policies.queue(q, true); spec.Policies != q.Spec.Policies {
 		insert(&s.declared, q.Metadata.UID, q.Spec)
 		s.setSpec(q, spec)
 	}
@@ -246,7 +235,7 @@ func (s *State) WithPolicies(m Mutation) Mutation {
 			q.Status.Defaults = s.declaredQueue(old).takenAfter(new(q.Spec.WithDefaults()))
 		}
 	}
-	m.Queue = new(s.effectiveSpec(&s.policies, &q))
+	m.Queue = new(s.policies.queue(&q, true))
 	return m
 }
 
@@ -268,7 +257,8 @@ func (s *State) PolicyEffects(m *Mutation) (queues []QueueEffect, exchanges []Ex
 	list := s.definitions.sorted
 	if m != nil {
 		ended := append(s.partsEndedBy(m), m.Name)
-		list = slices.DeleteFunc(slices.Clone(list), func(d Definition) bool { return slices.Contains(ended, d.Metadata.Name) })
+		ends := func(d Definition) bool { return slices.Contains(ended, d.Metadata.Name) }
+		list = slices.DeleteFunc(slices.Clone(list), ends)
 		if m.Definition != nil {
 			list = append(list, Definition{Spec: *m.Definition})
 		}
@@ -283,7 +273,7 @@ func (s *State) PolicyEffects(m *Mutation) (queues []QueueEffect, exchanges []Ex
 		case !s.computesPolicies() && (m == nil || concerns(q.prefix(), name)):
 			after = s.storedQueueValues(&set, q)
 		case s.computesPolicies() && concerns(q.prefix(), name):
-			after = s.effectiveSpec(&set, s.declaredQueue(q))
+			after = set.queue(s.declaredQueue(q), true)
 		}
 		if !sameQueueSpec(&after, &q.Spec) {
 			queues = append(queues, QueueEffect{q.clone(), after})

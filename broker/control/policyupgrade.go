@@ -150,16 +150,20 @@ type importMark struct {
 // their own names.
 func (c *conversion) claimDefaults(queues []*Queue) {
 	known := make(map[string][]namedPolicy) // by prefix
+	seen := make(map[string]bool)
 	for _, q := range queues {
 		for _, p := range q.Spec.PolicyRecord().Imported {
-			if !slices.ContainsFunc(known[q.prefix()], func(o namedPolicy) bool { return jsonText(o) == jsonText(p) }) {
+			if key := q.prefix() + jsonText(p); !seen[key] {
+				seen[key] = true
 				known[q.prefix()] = append(known[q.prefix()], p)
 			}
 		}
 	}
 	var hosts []string
-	marks := slices.DeleteFunc(slices.Clone(c.definitions.sorted), func(d Definition) bool { return d.Spec.Type != markType })
-	for _, def := range marks {
+	for _, def := range c.definitions.sorted {
+		if def.Spec.Type != markType {
+			continue
+		}
 		c.dropDefinition(def.Metadata.Name)
 		d, mark, prefix := c.defaults[def.Spec.Name], parseJSON[importMark](def.Spec.Value), def.Spec.prefix()
 		if d == nil || len(mark.Policies) == 0 || len(c.policies.byPrefix[prefix]) > 0 {
@@ -282,7 +286,8 @@ func (c *conversion) convertExchange(e *Exchange) {
 // storeClaims stores the policies of all claims.
 func (c *conversion) storeClaims() {
 	scopes := slices.SortedFunc(maps.Keys(c.claims), func(a, b policyScope) int {
-		return cmp.Or(cmp.Compare(a.prefix, b.prefix), cmp.Compare(a.applyTo, b.applyTo), compareBools(a.operator, b.operator))
+		return cmp.Or(cmp.Compare(a.prefix, b.prefix), cmp.Compare(a.applyTo, b.applyTo),
+			compareBools(a.operator, b.operator))
 	})
 	for _, scope := range scopes {
 		var parts []*listedPart

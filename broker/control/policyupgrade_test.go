@@ -55,6 +55,9 @@ func wantValues(t *testing.T, s *State, want map[string]string) {
 			t.Errorf("%s has %s, want %s", name, got, want[name])
 		}
 	}
+	if !bytes.Equal(s.Copier()().Snapshot(), s.Snapshot()) {
+		t.Error("a copy differs")
+	}
 	restored, err := Restore(s.Snapshot())
 	if err != nil || !bytes.Equal(restored.Snapshot(), s.Snapshot()) ||
 		jsonText([]any{restored.Queues(), restored.Exchanges()}) != jsonText([]any{s.Queues(), s.Exchanges()}) {
@@ -133,7 +136,9 @@ func TestWrittenPolicyReplacesAllConvertedParts(t *testing.T) {
 	s.Apply(s.Version()+1, Command{Raise: &Raise{To: feature.ComputedPolicies}})
 	commit(t, s, policyMutation("jobs", `{"pattern":"^jobs","definition":{"max-length":1000}}`))
 	commit(t, s, Mutation{Verb: Delete, Kind: KindDefinition, Name: "policy:/:all"})
-	for name, want := range map[string]DeliveryPolicy{"jobs.a": {MaxLength: 500}, "jobs.big": {MaxLength: 50}, "mail": {}} {
+	for name, want := range map[string]DeliveryPolicy{
+		"jobs.a": {MaxLength: 500}, "jobs.big": {MaxLength: 50}, "mail": {},
+	} {
 		if got := s.queues[name].Spec.Delivery; got != want {
 			t.Errorf("%s has %+v, want %+v", name, got, want)
 		}

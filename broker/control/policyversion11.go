@@ -101,7 +101,7 @@ func (s *State) storedQueueValues(set *policySet, q *Queue) QueueSpec {
 		return q.Spec
 	}
 	declared := q.withoutPolicies(func(*option, *QueueSpec) bool { return true })
-	spec := set.queue(&declared)
+	spec := set.queue(&declared, false)
 	if after := spec.PolicyRecord(); after.Before.has(argumentPrefix + keyExchange) {
 		after.SetBy = cmp.Or(record.SetBy, q.Status.SetBy)
 		spec.Policies = after.String()
@@ -147,10 +147,12 @@ func (s *State) withStoredValues(m Mutation) Mutation {
 	q.Spec = *m.Queue
 	q.Status.SetBy = m.By
 	record := q.Spec.PolicyRecord()
+	isAbsent := s.policies.lacks(q.prefix(), record.Policy, false) ||
+		s.policies.lacks(q.prefix(), record.OperatorPolicy, true)
 	if old != nil {
 		q.Spec.DeclaredArguments = cmp.Or(q.Spec.DeclaredArguments, old.Spec.DeclaredArguments)
 		q.Status.Defaults = old.takenAfter(new(q.Spec.WithDefaults()))
-	} else if s.policies.lacks(q.prefix(), record.Policy, false) || s.policies.lacks(q.prefix(), record.OperatorPolicy, true) {
+	} else if isAbsent {
 		record.Absent = absentPolicies{record.Policy, record.OperatorPolicy, record.Definition}
 		record.Policy = ""
 		record.OperatorPolicy = ""

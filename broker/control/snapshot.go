@@ -56,6 +56,29 @@ func (s *State) encode() []byte {
 // Restore decodes a snapshot. It refuses states that no log can produce, and allocates no more than the input's length
 // justifies. It does not retain b. The history of changes starts empty.
 func Restore(b []byte) (*State, error) {
+	s, err := decodeState(b)
+	if err == nil {
+		s.restorePolicies()
+	}
+	return s, err
+}
+
+// Copier returns a function that makes a copy of the registry as it is now, without its history. The function needs no
+// lock. Unlike Restore, it does not compute the effective specs again.
+func (s *State) Copier() func() *State {
+	b, declared, policies := s.encode(), maps.Clone(s.declared), s.policies
+	return func() *State {
+		copied, err := decodeState(b)
+		if err != nil {
+			panic("bug: control: the registry cannot decode itself: " + err.Error())
+		}
+		copied.declared = maps.Clone(declared)
+		copied.policies = policies
+		return copied
+	}
+}
+
+func decodeState(b []byte) (*State, error) {
 	if len(b) == 0 {
 		return nil, errors.New("control: snapshot: cut short")
 	}
@@ -90,7 +113,6 @@ func Restore(b []byte) (*State, error) {
 	if err != nil {
 		return nil, fmt.Errorf("control: snapshot: %w", err)
 	}
-	s.restorePolicies()
 	s.allowBindsByPublish()
 	for _, q := range s.queues { // only now is it known which are exclusive
 		s.placements.loads.count(q.object(), 1)

@@ -61,6 +61,8 @@ func TestUpgradeKeepsPolicies(t *testing.T) {
 	c.run(released, "backup", "--out", "backup")
 	exported, readBack := c.effectiveValues(n1), c.readBack(n1)
 	want := maps.Clone(exported)
+	const later = "GET queues/%2F/jobs.later.old?columns=arguments"
+	ofLater := c.manage(n1, later) // an export would make the values of its defaults its own
 	stopLoad := c.publishToJobs()
 
 	for i, n := range c.nodes {
@@ -79,8 +81,8 @@ func TestUpgradeKeepsPolicies(t *testing.T) {
 			}
 		}
 		c.wantValues(n, want)
-		if got := c.readBack(n); got != readBack {
-			t.Errorf("after %s, a tool reads\n%s\nin place of\n%s", n.name, got, readBack)
+		if got := c.readBack(n) + c.manage(n, later); got != readBack+ofLater {
+			t.Errorf("after %s, a tool reads\n%s\nin place of\n%s", n.name, got, readBack+ofLater)
 		}
 		if i == 0 {
 			c.write("new.yaml", c.run(current, "import", "rabbitmq", "definitions.json"))
@@ -135,7 +137,8 @@ func (c *cluster) manage(n *node, lines ...string) (bodies string) {
 	for _, line := range lines {
 		method, rest, _ := strings.Cut(line, " ")
 		path, body, _ := strings.Cut(rest, " ")
-		a, err := request(c.t.Context(), httpClient, method, "http://guest:guest@"+n.address+"/api/"+path, http.Header{}, body)
+		url := "http://guest:guest@" + n.address + "/api/" + path
+		a, err := request(c.t.Context(), httpClient, method, url, http.Header{}, body)
 		if err != nil || a.status >= http.StatusBadRequest {
 			c.t.Fatalf("%s: %d %s %v", line, a.status, a.body, err)
 		}
@@ -149,7 +152,7 @@ func (c *cluster) readBack(n *node) string {
 	const flags = "?columns=durable,auto_delete,arguments,type"
 	return c.manage(n, "GET policies/shop", "GET operator-policies/shop", "GET queues/shop/orders"+flags,
 		"GET exchanges/shop/orders"+flags, "GET queues/%2F/jobs.load"+flags, "GET queues/%2F/mail-eu"+flags,
-		"GET queues/%2F/jobs.later.old"+flags, "GET exchanges/%2F/events"+flags, "GET bindings/%2F/e/dlx/q/dead")
+		"GET exchanges/%2F/events"+flags, "GET bindings/%2F/e/dlx/q/dead")
 }
 
 // declareLater declares queues whose names end with a suffix, under each kind of policy.

@@ -53,7 +53,8 @@ func (s *Scope) WritePolicy(ctx context.Context, m *control.Mutation, dry bool) 
 			_, err := api.Delete(ctx, m.Kind, m.Name, adminclient.DeleteOptions{})
 			return 0, err
 		}
-		_, err := api.Apply(ctx, adminclient.NewManifest(m.Kind, m.Name, m.Definition), adminclient.ChangeOptions{DryRun: dry})
+		manifest := adminclient.NewManifest(m.Kind, m.Name, m.Definition)
+		_, err := api.Apply(ctx, manifest, adminclient.ChangeOptions{DryRun: dry})
 		return 0, err
 	})
 	if dry || (err != nil && !errors.Is(err, ErrOvertaken)) { // another request has deleted the policy

@@ -47,12 +47,16 @@ func (r *request) storedExchange(full string) *control.Exchange {
 }
 
 // implicitExchange describes the default exchange or a standard one, which every virtual host has without a declare.
-func implicitExchange(p place) (_ exchange, exists bool) {
+func (r *request) implicitExchange(p place) (_ exchange, exists bool) {
 	typ := rabbitspec.StandardType(p.Name)
 	if p.Name == "" {
 		typ = control.ExchangeDirect
 	}
-	return exchange{place: p, Type: string(typ), Durable: true}, typ != ""
+	spec := control.ExchangeSpec{VirtualHost: rabbitspec.HostOf(p.prefix)}
+	m := control.Mutation{Name: p.prefix + p.Name, Exchange: &spec}
+	r.declarer.Read(func(state *control.State) { m = state.WithPolicies(m) })
+	declared, _ := definitions.DeclaredExchange(m.Exchange, p.prefix)
+	return exchange{place: p, Type: string(typ), Durable: true, Policy: declared.Policy}, typ != ""
 }
 
 // visibleExchanges returns the exchanges that the caller may see in the request's virtual host, or in all.
@@ -70,7 +74,7 @@ func (r *request) visibleExchanges() (list []exchange) {
 		for _, p.Name = range names {
 			full := p.prefix + p.Name
 			if p.Name == "" || httpapi.MaySeeExchange(r.who, full) && r.storedExchange(full) == nil {
-				e, _ := implicitExchange(p)
+				e, _ := r.implicitExchange(p)
 				list = append(list, e)
 			}
 		}
@@ -94,7 +98,7 @@ func (r *request) findExchange() (e exchange, _ error) {
 			e = describeExchange(p, stored)
 			return !r.isOfOuterHost(stored.Metadata.Name, stored.Spec.VirtualHost)
 		}
-		e, exists = implicitExchange(p)
+		e, exists = r.implicitExchange(p)
 		return exists
 	})
 	return e, err

@@ -50,19 +50,18 @@ func TestInheritedRouteStaysInItsVirtualHost(t *testing.T) {
 		}
 		r.ask("root", "GET queues/bank/q?columns=messages").is(`{"messages":0}`)
 
-		// A route that an admin chooses, or whose restricted client may publish there, takes full names.
-		root.fill("own", 0, byKey)
-		send("own", "bank/q")
+		// A route takes full names if its restricted client may publish there, or if its queue has no host.
 		r.do("PUT permissions/bank/redeclared" + everything)
-		r.awaitAnswer("queues/bank/q", `"messages":3`)
+		r.awaitAnswer("queues/bank/q", `"messages":2`)
 		spec := r.queueNamed("deleted").Spec
 		spec.DeclaredArguments = ""
+		spec.VirtualHost = ""
 		route := spec.Delivery
 		spec.Delivery = control.DeliveryPolicy{DeadLetterExchange: "absent"}
 		r.applyQueue("deleted", spec)
 		spec.Delivery = route
 		r.applyQueue("deleted", spec)
-		r.awaitAnswer("queues/bank/q", `"messages":5`)
+		r.awaitAnswer("queues/bank/q", `"messages":4`)
 	})
 }
 

@@ -53,7 +53,8 @@ func (r *request) publish() error {
 	if err != nil {
 		return err
 	}
-	if err := cmp.Or(r.checkHost(), r.checkTargets(exchange, keys)); err != nil {
+	h, err := r.changeHost()
+	if err := cmp.Or(err, r.checkTargets(exchange, keys), h.CheckExists()); err != nil {
 		return err
 	}
 	return r.overAMQP("publish", control.KindExchange, func(c *messages.Connection) error {

@@ -68,7 +68,8 @@ func TestDeadLettersStayInTheirVirtualHost(t *testing.T) {
 		}
 		fixedKey := amqp091.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "bank/q"}
 		r.connect("root", "/").fill("policy.key", 0, fixedKey)
-		for _, queue := range []string{"api", "policy", "policy.key", "fixed"} {
+		r.connect("root", "/").fill("amqp", 0, amqp091.Table{"x-dead-letter-exchange": "", "x-message-ttl": 1})
+		for _, queue := range []string{"amqp", "api", "policy", "policy.key", "fixed"} {
 			send("/", queue, "bank/q", nil)
 			r.awaitAnswer("queues/%2F/"+queue, `"messages_dlx":1`)
 		}

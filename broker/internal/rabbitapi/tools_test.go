@@ -32,6 +32,8 @@ func TestWriteBeforeItsHostIsRefused(t *testing.T) {
 			"PUT queues/shop/q", "PUT exchanges/shop/e", "POST bindings/shop/e/e/q/q",
 			`PUT policies/shop/p {"pattern":"","definition":{"max-length":1}}`,
 		}
+		r.ask("root", `POST exchanges/shop//publish {"routing_key":"q","payload":"","properties":{},`+
+			`"payload_encoding":"string"}`).has(404, "vhost_not_found")
 		r.unchanged(func() {
 			for _, line := range writes {
 				r.ask("root", line).has(404, `"reason":"vhost_not_found"`)
@@ -89,6 +91,17 @@ func TestRightsAreThoseOfRabbitMQ(t *testing.T) {
 		}
 		r.ask("reader", "DELETE policies/shop/p").has(403)
 		r.ask("maker", "DELETE policies/shop/p").has(204)
+	})
+}
+
+func TestAdministratorDeletesItselfAfterABind(t *testing.T) {
+	run(t, 1, func(r rig) {
+		r.do("PUT vhosts/shop", "PUT queues/shop/q")
+		r.addUserWith("setup", "administrator", everything)
+		r.ask("setup", "POST bindings/shop/e/amq.fanout/q/q").has(201)
+		r.ask("setup", "DELETE users/setup").has(204)
+		r.ask("root", `POST exchanges/shop/amq.fanout/publish {"routing_key":"","payload":"","properties":{},`+
+			`"payload_encoding":"string"}`).is(`{"routed":true}`)
 	})
 }
 

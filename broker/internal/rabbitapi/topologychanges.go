@@ -36,12 +36,14 @@ func put[T any](r *request, read func(body []byte) (T, error), write func(*topol
 	if err != nil {
 		return err
 	}
-	definition, err := read(body)
-	if err != nil {
-		return badDefinition(err, false)
-	}
+	definition, invalid := read(body)
 	h, err := r.changeHost()
-	if err != nil {
+	switch {
+	case invalid != nil && h.Missing && r.who.IsAdmin(): // RabbitMQ checks in this order
+		return h.CheckExists()
+	case invalid != nil:
+		return badDefinition(invalid, false)
+	case err != nil:
 		return err
 	}
 	created, err := write(h, definition)

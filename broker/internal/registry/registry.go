@@ -456,12 +456,9 @@ func (r *Registry) Try(m control.Mutation) control.Result {
 
 // TryCommand is Try for any command.
 func (r *Registry) TryCommand(c control.Command) control.Result {
-	var b []byte
-	r.Read(func(s *control.State) { b = s.Snapshot() })
-	s, err := control.Restore(b)
-	if err != nil {
-		panic("bug: broker: the registry cannot restore its own snapshot: " + err.Error())
-	}
+	var makeCopy func() *control.State
+	r.Read(func(s *control.State) { makeCopy = s.Copier() })
+	s := makeCopy()
 	return s.Apply(s.Version()+1, c)
 }
 

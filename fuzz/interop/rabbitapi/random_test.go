@@ -12,6 +12,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -26,26 +27,41 @@ var seeds = flag.Int("seeds", 500, "the number of random sessions")
 // TestRandomWritesAsRabbitMQ sends the same random requests to weida and to RabbitMQ. Each must have the same outcome
 // and leave the same counts. At its end, a session compares what is read back, and the messages of each queue.
 //
-// The sessions avoid the differences that the manual lists: equal priorities, dead letters without a route, and a
-// quorum queue that refuses messages. No time to live ends during a session.
+// The sessions avoid the differences that the manual lists: equal priorities, dead letters without a route, a
+// quorum queue that refuses messages, and a purge with configure alone. No time to live ends during a session.
 func TestRandomWritesAsRabbitMQ(t *testing.T) {
 	tier.Long(t)
 	both := [2]server{startWeidaOf(t, 1), startRabbitMQ(t)}
 	for _, s := range both {
 		s.awaitWrites(t)
 	}
-	for seed := range *seeds {
-		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			t.Parallel()
-			s := &session{t: t, both: both, rand: rand.New(rand.NewPCG(uint64(seed), 0)), user: fmt.Sprint("u", seed)}
-			s.run()
+	var workers sync.WaitGroup
+	for worker := range workersMax {
+		first := &session{t: t, both: both}
+		users := []string{fmt.Sprint("management", worker), fmt.Sprint("policymaker", worker)}
+		for _, name := range users { // weida checks a password slowly, and then remembers it
+			first.ask(user, `PUT users/%s {"password":%[1]q,"tags":%q}`, name, strings.TrimRight(name, "0123456789"))
+			first.ask(name, "GET whoami")
+		}
+		workers.Go(func() {
+			for seed := worker; seed < *seeds; seed += workersMax {
+				t.Run(fmt.Sprint(seed), func(t *testing.T) {
+					s := &session{t: t, both: both, rand: rand.New(rand.NewPCG(uint64(seed), 0))}
+					s.user = pick(s, users...)
+					s.run(fmt.Sprint("h", seed))
+				})
+			}
 		})
 	}
+	workers.Wait()
 }
+
+// workersMax sessions run at once, because each waits seconds for RabbitMQ's figures.
+const workersMax = 8
 
 const sessionSteps = 50
 
-// session is the requests of one seed, in virtual hosts and with a user of its own.
+// session is the requests of one seed, in virtual hosts of its own.
 type session struct {
 	t     *testing.T
 	both  [2]server // weida and RabbitMQ
@@ -61,6 +77,8 @@ type host struct {
 	channels  [2]*amqp091.Channel // nil while the host does not exist
 	queues    map[string]amqp091.Table
 	exchanges map[string]bool
+	// configuresUnread says that the user may be able to configure a queue that it cannot read.
+	configuresUnread bool
 }
 
 var (
@@ -83,17 +101,14 @@ func jsonOf[T any](v T) string {
 	return string(text)
 }
 
-func (s *session) run() {
-	s.ask(user, "PUT users/%s %s", s.user, jsonOf(map[string]string{
-		"password": s.user, "tags": pick(s, "management", "policymaker"),
-	}))
+func (s *session) run(name string) {
 	for i := range s.hosts {
-		s.hosts[i] = &host{name: s.user + []string{"", "-eu"}[i]}
+		s.hosts[i] = &host{name: name + []string{"", "-eu"}[i]}
 	}
 	s.t.Cleanup(func() { // a test's context ends before its cleanup
 		for _, x := range s.both {
-			for _, path := range []string{"vhosts/" + s.hosts[0].name, "vhosts/" + s.hosts[1].name, "users/" + s.user} {
-				x.request(context.WithoutCancel(s.t.Context()), s.t, user, x.password, "DELETE "+path)
+			for _, h := range s.hosts {
+				x.request(context.WithoutCancel(s.t.Context()), s.t, user, x.password, "DELETE vhosts/"+h.name)
 			}
 		}
 	})
@@ -142,7 +157,7 @@ func (s *session) anybody() string { return pick(s, user, user, s.user) }
 // awaitSame waits until both servers show the same. Dead letters and RabbitMQ's figures take a moment.
 func (s *session) awaitSame(what string, read func(server int) string) {
 	s.t.Helper()
-	ctx, cancel := context.WithTimeout(s.t.Context(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(s.t.Context(), 20*time.Second)
 	defer cancel()
 	err := testbed.Poll(ctx, 50*time.Millisecond, func() error {
 		if ours, theirs := read(0), read(1); ours != theirs {
@@ -187,6 +202,7 @@ func (s *session) writeHost(h *host) {
 		must(s.t, err)
 		h.channels[i] = ch
 	}
+	s.writePermission(h)
 }
 
 // some returns each of some values by chance.
@@ -244,9 +260,11 @@ func (s *session) writePermission(h *host) {
 		return
 	}
 	expression := func() string { return pick(s, ".*", ".*", "^$", `^jobs\.`, `^(e\.|mail$)`, `^(jobs|amq\.default$)`) }
-	write := expression()
+	write, read := expression(), expression()
+	configure := pick(s, "", write)
+	h.configuresUnread = configure != "" && read != ".*" && read != configure
 	s.ask(user, "PUT permissions/%s/%s %s", h.name, s.user,
-		jsonOf(map[string]string{"configure": pick(s, "", write), "write": write, "read": expression()}))
+		jsonOf(map[string]string{"configure": configure, "write": write, "read": read}))
 }
 
 // overAMQP does the same on the channels of both servers.
@@ -285,10 +303,12 @@ func (s *session) declareQueue(h *host) {
 			_, err := ch.QueueDeclare(name, true, false, false, false, arguments)
 			return err
 		})
-	} else if _, ok := s.ask(user, `PUT queues/%s/%s {"durable":true,"arguments":%s}`, h.name, name, jsonOf(arguments)); !ok {
-		return
+	} else {
+		s.ask(user, `PUT queues/%s/%s {"durable":true,"arguments":%s}`, h.name, name, jsonOf(arguments))
 	}
-	h.queues[name] = arguments
+	if h.channels[0] != nil {
+		h.queues[name] = arguments
+	}
 }
 
 func (s *session) declareExchange(h *host) {
@@ -298,8 +318,8 @@ func (s *session) declareExchange(h *host) {
 		delete(h.exchanges, name)
 		return
 	}
-	_, ok := s.ask(user, `PUT exchanges/%s/%s {"type":%q,"durable":true,"arguments":%s}`, h.name, name, exchangeTypes[name],
-		jsonOf(s.some(s.limits(), "alternate-exchange")))
+	_, ok := s.ask(user, `PUT exchanges/%s/%s {"type":%q,"durable":true,"arguments":%s}`, h.name, name,
+		exchangeTypes[name], jsonOf(s.some(s.limits(), "alternate-exchange")))
 	if ok {
 		h.exchanges[name] = true
 	}
@@ -344,9 +364,8 @@ func (s *session) unbind(h *host) {
 		if len(list) == 0 {
 			continue
 		}
-		first := slices.MinFunc(list, func(a, b any) int {
-			return strings.Compare(columns([]any{a}, "routing_key", "arguments"), columns([]any{b}, "routing_key", "arguments"))
-		})
+		id := func(binding any) string { return columns([]any{binding}, "routing_key", "arguments") }
+		first := slices.MinFunc(list, func(a, b any) int { return strings.Compare(id(a), id(b)) })
 		line := "DELETE " + path + "/" + url.QueryEscape(first.(map[string]any)["properties_key"].(string))
 		s.log = append(s.log, line)
 		if status, body := x.exchange(s.t, line); status != http.StatusNoContent {
@@ -375,7 +394,11 @@ func (s *session) publish(h *host) {
 func (s *session) take(h *host) {
 	queue := pick(s, queueNames...)
 	if s.chance(30) {
-		s.ask(s.anybody(), "DELETE queues/%s/%s/contents", h.name, queue)
+		as := s.anybody()
+		if h.configuresUnread {
+			as = user
+		}
+		s.ask(as, "DELETE queues/%s/%s/contents", h.name, queue)
 		return
 	}
 	answers, ok := s.ask(s.anybody(),
@@ -411,7 +434,7 @@ func (s *session) compareHost(h *host) {
 	for path, names := range map[string][]string{
 		"policies/" + h.name: policy, "operator-policies/" + h.name: policy,
 		"bindings/" + h.name:               {"source", "destination", "routing_key", "arguments"},
-		"exchanges/" + h.name + "?name=e.": {"name", "type", "arguments", "policy"},
+		"exchanges/" + h.name:              {"name", "type", "arguments", "policy"},
 		"users/" + s.user + "/permissions": {"vhost", "configure", "write", "read"},
 		"vhost-limits/" + h.name:           {"value"},
 		"queues/" + h.name: {
@@ -421,6 +444,7 @@ func (s *session) compareHost(h *host) {
 		s.awaitSame(path, func(i int) string {
 			_, list := s.both[i].exchange(s.t, "GET "+path)
 			items, _ := list.([]any)
+			items = slices.DeleteFunc(items, func(item any) bool { return identity("", item) == "amq.rabbitmq.trace" })
 			for _, item := range items { // RabbitMQ adds the type to the arguments, and weida reads back what was written
 				if arguments, ok := item.(map[string]any)["arguments"].(map[string]any); ok {
 					delete(arguments, "x-queue-type")

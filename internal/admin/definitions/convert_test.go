@@ -92,9 +92,6 @@ func TestPolicies(t *testing.T) {
 		"lookahead": {
 			policies: policy("p", `^(?!amq\.).*`, "all", 0, `"max-length":1`), want: `{"maxLength":1} 0`,
 		},
-		"backreference": {
-			policies: policy("p", `(a)\1`, "all", 0, `"expires":1`), want: `{} 0`, note: "be evaluated",
-		},
 		"mirrors":        {policies: all(`"ha-mode":"all"`), want: `{} 0`, note: "ha-mode; --replicas"},
 		"lower argument": {arguments: `"x-max-length":5`, policies: all(`"max-length":9`), want: `{"maxLength":5} 0`},
 		"lower policy": {
@@ -199,17 +196,18 @@ func TestEncodings(t *testing.T) {
 
 func TestBadFiles(t *testing.T) {
 	for text, want := range map[string]string{
-		" \n":                                   "the file is empty",
-		"{\n\"queues\": [\n":                    "[2:11] this is not JSON: unexpected end",
-		"{\"queues\": [],\n}":                   "[2:1] this is not JSON",
-		"[]":                                    "not RabbitMQ's definitions",
-		`{"error":"not_authorised"}`:            "not RabbitMQ's definitions",
-		"{\n\"queues\": {}}":                    "[2:11] queues has to be a list",
-		"{\"queues\": [\n{}]}":                  "[2:1] queues[0].name is missing",
-		"{\"queues\": [],\n\"queues\": []}":     "[2:1] mapping key",
-		`{"bindings":[{"source":1}]}`:           "bindings[0].source is 1; it has to be a string",
-		`{"users":[{"password":"p","name":7}]}`: "users[0].name has to be a string",
-		`{"queues":[{"name":"q","arguments":{"x-message-ttl":"5"}}]}`: "arguments.x-message-ttl is 5; it has to be a whole",
+		" \n":                               "the file is empty",
+		"{\n\"queues\": [\n":                "[2:11] this is not JSON: unexpected end",
+		"{\"queues\": [],\n}":               "[2:1] this is not JSON",
+		"[]":                                "not RabbitMQ's definitions",
+		`{"error":"not_authorised"}`:        "not RabbitMQ's definitions",
+		"{\n\"queues\": {}}":                "[2:11] queues has to be a list",
+		"{\"queues\": [\n{}]}":              "[2:1] queues[0].name is missing",
+		"{\"queues\": [],\n\"queues\": []}": "[2:1] mapping key",
+		`{"policies":[{"name":"p","pattern":"(a)\\1","definition":{}}]}`: "cannot be evaluated",
+		`{"bindings":[{"source":1}]}`:                                    "bindings[0].source is 1; it has to be a string",
+		`{"users":[{"password":"p","name":7}]}`:                          "users[0].name has to be a string",
+		`{"queues":[{"name":"q","arguments":{"x-message-ttl":"5"}}]}`:    "arguments.x-message-ttl is 5; it has to be a whole",
 	} {
 		if _, err := Convert([]byte(text), Options{}); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: got %v, want %s", text, err, want)

@@ -82,10 +82,9 @@ func (c *converter) convertPolicies() error {
 		if h == nil {
 			continue
 		}
-		if !valid {
-			c.note(p.subject(), "left out, because its pattern %s cannot be evaluated; a policy of lower priority may "+
-				"take its place", shown(p.pattern))
-			continue
+		if !valid { // without it, its queues would lose their routes, or take the limits of another policy
+			return p.definition.Errorf("%s: its pattern %s cannot be evaluated; write it in the syntax of RE2",
+				p.subject(), shown(p.pattern))
 		}
 		written := p.unchecked()
 		written.Value.Imported = true
@@ -108,8 +107,6 @@ func (c *converter) fitKeys(p *policy, h *host, keys control.PolicyKeys) error {
 	for _, key := range p.definition.Keys() {
 		v, err := p.definition.Field(key), keys.CheckKey(key, p.operator)
 		_, notWhole := strconv.ParseUint(string(keys[key]), 10, 64)
-		isTarget := key == keyAlternate || key == keyDeadLetterExchange ||
-			(key == keyDeadLetterKey && keys.Text(keyDeadLetterExchange) == "")
 		switch {
 		case !slices.Contains(control.EffectiveKeys, key) || v.IsNull():
 			lost = append(lost, shown(key))
@@ -117,7 +114,7 @@ func (c *converter) fitKeys(p *policy, h *host, keys control.PolicyKeys) error {
 			c.note(p.subject(), "a key is left out, because %v", err)
 		case err != nil:
 			return v.Errorf("%v", err)
-		case isTarget && !c.hosts.owns(h, v.Text()):
+		case key == keyAlternate && !c.hosts.owns(h, v.Text()):
 			c.note(p.subject(), "%s is left out, because the name %s belongs to another virtual host", key, shown(v.Text()))
 			delete(keys, key)
 		}

@@ -254,6 +254,10 @@ func (b *queueBuilder) fitDeadLetters() error {
 	exchange := b.argument(keyDeadLetterExchange)
 	target := cmp.Or(exchange.Text(), b.argument(keyDeadLetterKey).Text())
 	foreign := !exchange.IsNull() && !b.hosts.owns(b.in, target)
+	if foreign && b.o.Declared { // the record keeps the route from leaving its host
+		b.remark("its dead letters wait in it, because the name %s belongs to another virtual host", shown(target))
+		foreign = false
+	}
 	if foreign {
 		b.remark("its dead letters are dropped, because the name %s belongs to another virtual host", shown(target))
 	}

@@ -4,6 +4,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"unicode"
 )
 
 // RabbitMQ is a regular expression of RabbitMQ. It is not anchored, and it matches bytes.
@@ -75,6 +76,9 @@ func indexOutside(source string, c byte) int {
 
 // bytesAsRunes makes a character of each byte, so that package regexp counts as RabbitMQ does.
 func bytesAsRunes(text string) string {
+	if !strings.ContainsFunc(text, func(r rune) bool { return r > unicode.MaxASCII }) {
+		return text
+	}
 	runes := make([]rune, len(text))
 	for i := range len(text) {
 		runes[i] = rune(text[i])

@@ -31,11 +31,12 @@ func (h *Host) storedPolicy(name string, operator bool) (stored control.Definiti
 
 // PutPolicy stores a policy, and reports whether it is new. A dry run only checks. The caller has checked the right.
 func (h *Host) PutPolicy(p *definitions.Policy, dry bool) (created bool, _ error) {
-	if err := cmp.Or(h.checkExists(), h.checkTargets(p)); err != nil {
+	if err := cmp.Or(h.CheckExists(), h.checkTargets(p)); err != nil {
 		return false, err
 	}
 	stored, spec := h.storedPolicy(p.Name, p.Operator), p.Spec(h.Name)
-	m := control.Mutation{Verb: control.Apply, Kind: control.KindDefinition, Name: stored.Metadata.Name, Definition: &spec}
+	m := control.Mutation{Verb: control.Apply, Kind: control.KindDefinition, Definition: &spec}
+	m.Name = stored.Metadata.Name
 	if m.Name == "" {
 		m.Name = spec.RecordName()
 	} else {

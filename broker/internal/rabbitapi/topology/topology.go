@@ -110,11 +110,11 @@ func (h *Host) admit(need httpapi.Need, kind control.Kind, name string, targets 
 	if err := h.Call.Authorize(need, h.Prefix+name); err != nil {
 		return err
 	}
-	return cmp.Or(h.CheckNames(targets...), h.CheckName(kind, name), h.checkExists())
+	return cmp.Or(h.CheckNames(targets...), h.CheckName(kind, name), h.CheckExists())
 }
 
-// checkExists refuses a write to a host that is missing, so that a tool repeats it once the host has its settings.
-func (h *Host) checkExists() error {
+// CheckExists refuses a write to a host that is missing, so that a tool repeats it once the host has its settings.
+func (h *Host) CheckExists() error {
 	if h.Missing {
 		return httpapi.Refuse(http.StatusNotFound, wire.BadRequest, "vhost_not_found")
 	}

@@ -37,3 +37,27 @@ func TestRestoredQueueKeepsTheValuesOfItsPolicy(t *testing.T) {
 		}
 	})
 }
+
+func TestRestoreExpiresNoMessageThatAPolicyHasSpared(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		source, target := startTestCluster(t, 1), startTestCluster(t, 1)
+		source.MakeQueue("q", control.QueueSpec{})
+		_, err := source.client.Publish(source.Ctx, "q", []byte("old"))
+		succeed(t, err)
+		time.Sleep(40 * time.Second)
+		source.Change(control.Mutation{
+			Verb: control.Apply, Kind: control.KindDefinition, Name: "p", Definition: &control.DefinitionSpec{
+				Type: "policy", VirtualHost: "/", Name: "p", Value: `{"pattern":"","definition":{"message-ttl":20000}}`,
+			},
+		})
+		time.Sleep(3 * time.Second)
+		target.restoreAll(source.backUpAll())
+		time.Sleep(5 * time.Second)
+		for _, c := range []*testCluster{source, target} {
+			if ready, ttl := c.Live("q").Ready, c.Queue("q").Spec.Delivery.TTL; ready != 1 || ttl == 0 {
+				t.Errorf("%d messages are ready, with the ttl %d", ready, ttl)
+			}
+		}
+	})
+}
