@@ -28,7 +28,8 @@ var seeds = flag.Int("seeds", 500, "the number of random sessions")
 // and leave the same counts. At its end, a session compares what is read back, and the messages of each queue.
 //
 // The sessions avoid the differences that the manual lists: equal priorities, dead letters without a route, a
-// quorum queue that refuses messages, and a purge with configure alone. No time to live ends during a session.
+// quorum queue that refuses messages, a lower length of a queue that refuses and holds messages, and a purge with
+// configure alone. No time to live ends during a session.
 func TestRandomWritesAsRabbitMQ(t *testing.T) {
 	tier.Long(t)
 	both := [2]server{startWeidaOf(t, 1), startRabbitMQ(t)}
@@ -79,6 +80,8 @@ type host struct {
 	exchanges map[string]bool
 	// configuresUnread says that the user may be able to configure a queue that it cannot read.
 	configuresUnread bool
+	// refuses says that a policy or an argument may make a queue refuse messages.
+	refuses bool
 }
 
 var (
@@ -244,13 +247,26 @@ func (s *session) writePolicy(h *host) {
 	if definition["dead-letter-exchange"] != nil && s.chance(50) {
 		definition["dead-letter-routing-key"] = values["dead-letter-routing-key"]
 	}
+	h.refuses = h.refuses || refuses(definition["overflow"])
+	s.purgeIfRefusing(h)
 	s.ask(s.anybody(), "PUT %s/%s/p%d %s", path, h.name, name, jsonOf(amqp091.Table{
 		"pattern":  pick(s, "^(?!dead)", `^jobs\.`, "^jobs", "-eu$", "^(mail|e)", `\.(a|topic)$`),
 		"apply-to": applyTo, "priority": 3*s.rand.IntN(3) + name, "definition": definition,
 	}))
 }
 
+func refuses(overflow any) bool { return overflow != nil && overflow != "drop-head" }
+
+func (s *session) purgeIfRefusing(h *host) {
+	for _, name := range queueNames {
+		if _, exists := h.queues[name]; exists && h.refuses {
+			s.ask(user, "DELETE queues/%s/%s/contents", h.name, name)
+		}
+	}
+}
+
 func (s *session) deletePolicy(h *host) {
+	s.purgeIfRefusing(h)
 	s.ask(s.anybody(), "DELETE %s/%s/p%d", pick(s, "policies", "policies", "operator-policies"), h.name, s.rand.IntN(3))
 }
 
@@ -308,6 +324,7 @@ func (s *session) declareQueue(h *host) {
 	}
 	if h.channels[0] != nil {
 		h.queues[name] = arguments
+		h.refuses = h.refuses || refuses(arguments["x-overflow"])
 	}
 }
 

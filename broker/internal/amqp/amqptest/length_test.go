@@ -305,7 +305,7 @@ func TestOtherDeadLettersWait(t *testing.T) {
 		r.Check(p.QueueBind("target", "", "full", false, nil))
 		r.Check(gone.QueueBind("target", "", "stopped", false, nil))
 		declare(gone, "denied", amqp091.Table{argLength: 1, argExchange: "unbound"})
-		r.revoke("gone", adminclient.ChangeOptions{})
+		r.revoke("gone", adminclient.ChangeOptions{Stop: true})
 		r.MakeQueue("declared before", control.QueueSpec{
 			Delivery:         control.DeliveryPolicy{MaxLength: 1, DeadLetterExchange: "unbound"},
 			IgnoredArguments: "x-dead-letter-strategy=at-least-once",

@@ -65,7 +65,7 @@ func TestAlternateExchangeKeepsItsPermissions(t *testing.T) {
 		}
 		p.store("orders", "unknown", amqp091.Publishing{})
 
-		if warnings := r.revoke("new", adminclient.ChangeOptions{}); len(warnings) != 1 {
+		if warnings := r.revoke("new", adminclient.ChangeOptions{Stop: true}); len(warnings) != 1 {
 			t.Errorf("the warnings are %q", warnings)
 		}
 		r.Restart(0)
