@@ -183,7 +183,8 @@ func (r *Release) checkHarm(ctx context.Context, api *adminclient.Client, all []
 		}
 	}
 	if harm.Len() > 0 {
-		return fmt.Errorf("%sif that is meant, make the change yourself first, as with %s", &harm, r.command("apply --yes -f -"))
+		return fmt.Errorf("%sif that is meant, make the change yourself first, as with %s", &harm,
+			r.command("apply --yes -f -"))
 	}
 	return nil
 }
