@@ -121,6 +121,6 @@ func TestDaysInRequests(t *testing.T) {
 		u.Post(rig.SettleOnQ, rig.Settlement(receipt, "release", `,"delay":"1d"`))
 		u.Want(http.StatusOK, wire.OK, "DELETE", "/v1/queues/q/producers?idle=30d", "")
 		u.Want(http.StatusOK, wire.OK, "PUT", "/v1/queues/q?yes=1", `{"spec":{"delivery":{"ttl":"7d"}}}`).Says(t, "168h")
-		u.Want(http.StatusAccepted, wire.OK, "DELETE", "/v1/queues/q?drainDeadline=1d", "")
+		u.Want(http.StatusAccepted, wire.OK, "DELETE", "/v1/queues/q?drainDeadline=1d&yes=1", "")
 	})
 }
