@@ -72,7 +72,8 @@ func TestTerraformFindsNoDifference(t *testing.T) {
 	s.weida(t, manifests, "apply", "-f", "-")
 	same(s, "an export and its apply")
 	s.weida(t, "kind: Queue\nmetadata: {name: team/lazy}\nspec: {replicas: 3, durability: written}\n---\n"+
-		"kind: Exchange\nmetadata: {name: team/events}\nspec: {type: topic, keepOtherBindings: true}", "apply", "-f", "-")
+		"kind: Exchange\nmetadata: {name: team/events}\nspec: {type: topic, keepOtherBindings: true}",
+		"apply", "-f", "-", "--yes")
 	same(s, "manifests without the record")
 	for _, x := range s.cluster.Nodes {
 		must(t, x.Stop())
