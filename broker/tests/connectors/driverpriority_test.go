@@ -9,6 +9,7 @@ import (
 	"weida/broker/connector/driver"
 	"weida/broker/control"
 	"weida/broker/tests/internal/rig"
+	"weida/broker/wire"
 	"weida/internal/testbed/inprocess"
 	"weida/internal/testbed/virtual"
 )
@@ -53,4 +54,26 @@ func TestSourceLowersAPriorityOnlyForAnOldCluster(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestSourceKeepsAUserID(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		other := &fakeBroker{headers: wire.Headers{{Key: "amqp-user-id", Value: "treasurer"}}, offered: 1}
+		queue := fakeQueue{other, &fakeConn{fakeRemote: fakeRemote{other, true}}}
+		r := bridgeRig{rig.NewCluster(t, 3, inprocess.AdminPort, func(c *broker.Config) {
+			c.Drivers = []driver.Driver{queue}
+		}), other}
+		r.AwaitNewestVersion()
+		r.MakeQueue("q", rig.On("n1"))
+		spec := fakeSpec("source", "n2")
+		spec.Loss = "duplicates"
+		r.Connect("in", spec)
+		r.Until("it is stored", func() bool { return r.Live("q").Present() == 1 })
+		for d := range r.Each(r.Client().Peek(r.Ctx, "q", client.PeekOptions{})) {
+			if got := d.Headers.Get("amqp-user-id"); got != "treasurer" {
+				t.Errorf("the user-id is %q", got)
+			}
+		}
+	})
 }

@@ -25,7 +25,7 @@ import (
 // The listener, the import and a connector's source must make the same of RabbitMQ's terms. The source dials a real
 // socket, so the test does not run in virtual time.
 func TestEveryWayInAgrees(t *testing.T) {
-	c := inprocess.Start(t, 1, inprocess.Seedless, inprocess.AdminPort, func(c *broker.Config) {
+	c := inprocess.Start(t, 1, inprocess.Seedless, inprocess.AdminPort, inprocess.AdminRole, func(c *broker.Config) {
 		c.AMQP = broker.AMQPListener{Listen: "127.0.0.1:0", Declare: "admin", Guest: true}
 	})
 	address := c.Any().AMQPAddr().String()
@@ -143,7 +143,8 @@ func compareMessages(c *inprocess.Cluster, ch *amqp091.Channel, address string) 
 	c.Check(err)
 	defer source.Close()
 	native := c.Client()
-	producer := c.Producer(native, "shop/moved", client.ProducerOptions{Want: wire.Stored(wire.Written)})
+	// Like a source, an admin's replay may pass a user-id on.
+	producer := c.Producer(native, "shop/moved", client.ProducerOptions{ID: "replay-1", Want: wire.Stored(wire.Written)})
 	read := func(queue string) (stored string, _ amqp091.Delivery) {
 		delivery, _, err := ch.Get(queue, false)
 		c.Check(err)
