@@ -15,7 +15,7 @@ func TestNodeRefusesDataInMemory(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer os.RemoveAll(dir)
+	defer func() { _ = os.RemoveAll(dir) }()
 	c := Config{Dir: dir, Listen: "127.0.0.1:0", Trust: endpoint.NewTrust(nil)}
 	if _, err := Open(c); err == nil || !strings.Contains(err.Error(), "allowVolatileData: true") {
 		t.Fatalf("Open returns %v", err)

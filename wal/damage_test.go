@@ -25,7 +25,7 @@ type damagedLog struct {
 	promise segment.Position // greatest one on the disk
 	entries []segment.Entry
 	voided  segment.Entry // the truncated entry; a log that is cut before the truncation ends with it
-	found Recovery // of the last open that succeeded
+	found   Recovery      // of the last open that succeeded
 }
 
 // newDamagedLog makes a log of two sealed segments and an active one, with bodies of all kinds. stop says how the last

@@ -29,7 +29,7 @@ var (
 )
 
 // judge returns what a change would cost. A request from AMQP or RabbitMQ's API is its own consent, and is not judged.
-func (s *observer) judge(c *httpapi.Call, change harm.Change) (v harm.Verdict, _ error) {
+func (o *observer) judge(c *httpapi.Call, change harm.Change) (v harm.Verdict, _ error) {
 	who, err := c.Principal()
 	if err != nil || isInProcess(c) {
 		return v, err
@@ -49,16 +49,16 @@ func (s *observer) judge(c *httpapi.Call, change harm.Change) (v harm.Verdict, _
 			},
 		})
 	}
-	s.node.ReadState(pass)
+	o.node.ReadState(pass)
 	if len(counts) > 0 {
-		counts = s.countsOf(c, slices.Collect(maps.Keys(counts)))
-		s.node.ReadState(pass)
+		counts = o.countsOf(c, slices.Collect(maps.Keys(counts)))
+		o.node.ReadState(pass)
 	}
 	return v, nil
 }
 
 // countsOf returns the counts of the leaders of some queues. It leaves out a queue whose leader does not answer.
-func (s *observer) countsOf(c *httpapi.Call, uids []uint64) map[uint64]*status.Live {
+func (o *observer) countsOf(c *httpapi.Call, uids []uint64) map[uint64]*status.Live {
 	const parallelMax = 16
 	counts := make(map[uint64]*status.Live)
 	var mu sync.Mutex
@@ -66,7 +66,7 @@ func (s *observer) countsOf(c *httpapi.Call, uids []uint64) map[uint64]*status.L
 		var all sync.WaitGroup
 		for _, uid := range some {
 			all.Go(func() {
-				live := s.awaitLive(c, uid)
+				live := o.awaitLive(c, uid)
 				mu.Lock()
 				defer mu.Unlock()
 				counts[uid] = live
@@ -78,20 +78,20 @@ func (s *observer) countsOf(c *httpapi.Call, uids []uint64) map[uint64]*status.L
 }
 
 // awaitLive is liveOf, and waits for a queue that is new or elects a leader. Without counts it would be taken for full.
-func (s *observer) awaitLive(c *httpapi.Call, uid uint64) *status.Live {
+func (o *observer) awaitLive(c *httpapi.Call, uid uint64) *status.Live {
 	const patience, pause = 3 * time.Second, 50 * time.Millisecond
 	for start := time.Now(); ; wait.Sleep(c.Context(), pause) {
-		if live := s.liveOf(c, uid); live != nil || time.Since(start) > patience || c.Context().Err() != nil {
+		if live := o.liveOf(c, uid); live != nil || time.Since(start) > patience || c.Context().Err() != nil {
 			return live
 		}
 	}
 }
 
 // liveOf returns the counts of a queue's leader, or nil if it does not answer.
-func (s *observer) liveOf(c *httpapi.Call, uid uint64) (live *status.Live) {
+func (o *observer) liveOf(c *httpapi.Call, uid uint64) (live *status.Live) {
 	ctx, cancel := context.WithTimeout(c.Context(), factsTimeout)
 	defer cancel()
-	for _, facts := range s.node.GroupFacts(ctx, uid) {
+	for _, facts := range o.node.GroupFacts(ctx, uid) {
 		for _, g := range facts.Groups {
 			if g.ID == uid && g.Live != nil && (live == nil || g.Live.Term > live.Term) {
 				live = g.Live
@@ -122,13 +122,13 @@ func requireConsent(c *httpapi.Call, harms []status.Harm) error {
 }
 
 // admitTransfer is requireConsent for a move or a redrive into a named queue. allowDrops is consent too.
-func (s *observer) admitTransfer(c *httpapi.Call, source, target string, allowDrops bool) error {
+func (o *observer) admitTransfer(c *httpapi.Call, source, target string, allowDrops bool) error {
 	var from, to control.Queue
-	s.node.ReadState(func(state *control.State) {
+	o.node.ReadState(func(state *control.State) {
 		from, _ = state.Queue(source)
 		to, _ = state.Queue(target)
 	})
-	v, err := s.judge(c, harm.Change{Transfer: &harm.Transfer{Target: &to, Source: from.Spec.Durability}})
+	v, err := o.judge(c, harm.Change{Transfer: &harm.Transfer{Target: &to, Source: from.Spec.Durability}})
 	if allowDrops {
 		v.Harms = nil
 	}
@@ -136,8 +136,8 @@ func (s *observer) admitTransfer(c *httpapi.Call, source, target string, allowDr
 }
 
 // catchUp lets this node judge by all changes that were committed before a request.
-func (s *observer) catchUp(c *httpapi.Call) error {
-	if isInProcess(c) || s.node.CatchUp(c.Context()) {
+func (o *observer) catchUp(c *httpapi.Call) error {
+	if isInProcess(c) || o.node.CatchUp(c.Context()) {
 		return nil
 	}
 	return httpapi.Refuse(http.StatusServiceUnavailable, wire.NotCommitted, "The control group has no leader that this "+

@@ -21,7 +21,6 @@ type resourceRoutes struct {
 	clients *clientRequests
 	parsing sync.Mutex   // held while a large body is parsed
 	watches atomic.Int64 // that are open
-
 }
 
 var (

@@ -186,31 +186,31 @@ type policySet struct {
 }
 
 // next returns the set of a list of definitions. It compiles only the policies that are new.
-func (old *policySet) next(list []Definition) policySet {
-	var set policySet
+func (set *policySet) next(list []Definition) policySet {
+	var made policySet
 	for i := range list {
 		spec := &list[i].Spec
 		if spec.Type == routing.HostDefinition {
-			insert(&set.hosts, spec.prefix(), spec.VirtualHost)
+			insert(&made.hosts, spec.prefix(), spec.VirtualHost)
 		}
 		if !spec.IsPolicy() {
 			continue
 		}
-		p, known := old.bySpec[*spec]
+		p, known := set.bySpec[*spec]
 		if !known {
 			p = validPolicy(spec)
 		}
-		insert(&set.bySpec, *spec, p)
+		insert(&made.bySpec, *spec, p)
 		if p != nil {
-			insert(&set.byPrefix, p.prefix, append(set.byPrefix[p.prefix], p))
+			insert(&made.byPrefix, p.prefix, append(made.byPrefix[p.prefix], p))
 		}
 	}
-	for _, policies := range set.byPrefix {
+	for _, policies := range made.byPrefix {
 		slices.SortStableFunc(policies, func(a, b *Policy) int {
 			return cmp.Or(cmp.Compare(b.Value.Priority, a.Value.Priority), cmp.Compare(a.Name, b.Name))
 		})
 	}
-	return set
+	return made
 }
 
 func validPolicy(spec *DefinitionSpec) *Policy {

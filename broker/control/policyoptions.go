@@ -50,12 +50,14 @@ var commonOptions = []option{
 	{
 		settingAt(pathDeadLetterQueue, pathDeadLetterExchange, "delivery.deadLetterRoutingKey",
 			"delivery.deadLetterEmptyKey"),
-		[]string{keyExchange, keyRoutingKey}, showRoute, setRoute,
+		[]string{keyExchange, keyRoutingKey},
+		showRoute, setRoute,
 	},
 	{settingAt("delivery.keepUnroutable"), []string{keyStrategy}, showStrategy, setStrategy},
 	{
 		settingAt("delivery.backoff", "delivery.failedRetryDelay", "delivery.returnedRetryDelay", "delivery.maxRetryDelay"),
-		[]string{keyRetryType, keyRetryMin, keyRetryMax}, showRetries, setRetries,
+		[]string{keyRetryType, keyRetryMin, keyRetryMax},
+		showRetries, setRetries,
 	},
 	limitOption(keyTTL, "delivery.ttl", "delivery.ttlZero"),
 	limitOption(keyConsumerTimeout, "delivery.ackTimeout"),

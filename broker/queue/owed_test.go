@@ -8,8 +8,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// Every state survives its snapshot, and the exempt messages are those that are owed and present. The queue of a delayed
-// exchange has no ready message, and no dead one before its time.
+// Every state survives its snapshot, and the exempt messages are those that are owed and present. The queue of a
+// delayed exchange has no ready message, and no dead one before its time.
 func TestOwedAndDueMessages(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
@@ -32,7 +32,8 @@ func TestOwedAndDueMessages(t *testing.T) {
 			},
 			"tick": func(t *rapid.T) { s.Apply(Command{Kind: Tick, Time: s.Time() + durations.Draw(t, "ms")}, nil) },
 			"owe": func(t *rapid.T) {
-				c := Command{Kind: Owe, Move: offsets(t), CopiedTo: new(rapid.SampledFrom([]Offsets{{7}, {8}, {7, 8}}).Draw(t, "to"))}
+				c := Command{Kind: Owe, Move: offsets(t)}
+				c.CopiedTo = new(rapid.SampledFrom([]Offsets{{7}, {8}, {7, 8}}).Draw(t, "to"))
 				for _, offset := range c.Move.Offsets {
 					if s.backlog.dead.has(offset) && owed[offset] == nil {
 						owed[offset] = *c.CopiedTo

@@ -107,17 +107,20 @@ func (s *Scope) applyPolicies(ctx context.Context) error {
 		s.Read(func(state *control.State) { queues, exchanges = state.PolicyEffects(nil) })
 		failed, fail := context.WithCancelCause(context.Background())
 		defer fail(nil)
-		goOn := func(err error) error {
+		note := func(err error) {
 			if err != nil {
 				fail(err)
 			}
-			return nil
 		}
 		_ = Each(exchanges, func(e *control.ExchangeEffect) error {
 			m := adminclient.NewManifest(control.KindExchange, e.Before.Metadata.Name, e.After)
-			return goOn(s.update(ctx, m, e.Before.Metadata.ResourceVersion, "", false))
+			note(s.update(ctx, m, e.Before.Metadata.ResourceVersion, "", false))
+			return nil
 		})
-		_ = Each(queues, func(e *control.QueueEffect) error { return goOn(s.applyToQueue(ctx, e)) })
+		_ = Each(queues, func(e *control.QueueEffect) error {
+			note(s.applyToQueue(ctx, e))
+			return nil
+		})
 		return context.Cause(failed)
 	})
 }

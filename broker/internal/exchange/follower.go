@@ -33,8 +33,8 @@ type follower struct {
 	silent  bool          // guarded by mu; the leader has not answered in time
 }
 
-// AwaitRoutes is called before a message that has arrived at the time now is routed from an exchange. It reports whether
-// the bindings are current.
+// AwaitRoutes is called before a message that has arrived at the time now is routed from an exchange. It reports
+// whether the bindings are current.
 func (r *Router) AwaitRoutes(exchange string, now time.Time) (current bool) {
 	if current = r.follower.await(now); !current {
 		r.outdated.add(exchange)

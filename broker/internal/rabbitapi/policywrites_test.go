@@ -260,9 +260,9 @@ func TestLiftedDeliveryLimitReadsBack(t *testing.T) {
 func TestInvalidPolicyInAManifestIsRefused(t *testing.T) {
 	run(t, 1, func(r rig) {
 		spec := control.DefinitionSpec{
-			Type: "policy", VirtualHost: "/", Name: "p", Value: `{"pattern":"","definition":{"max-lenght":1}}`,
+			Type: "policy", VirtualHost: "/", Name: "p", Value: `{"pattern":"","definition":{"max-count":1}}`,
 		}
-		if got := r.tryManifest(control.KindDefinition, "p", spec); !strings.Contains(got, "max-lenght") {
+		if got := r.tryManifest(control.KindDefinition, "p", spec); !strings.Contains(got, "max-count") {
 			t.Errorf("the manifest gets %s", got)
 		}
 	})

@@ -207,7 +207,7 @@ func TestBadFiles(t *testing.T) {
 		`{"policies":[{"name":"p","pattern":"(a)\\1","definition":{}}]}`: "cannot be evaluated",
 		`{"bindings":[{"source":1}]}`:                                    "bindings[0].source is 1; it has to be a string",
 		`{"users":[{"password":"p","name":7}]}`:                          "users[0].name has to be a string",
-		`{"queues":[{"name":"q","arguments":{"x-message-ttl":"5"}}]}`:    "arguments.x-message-ttl is 5; it has to be a whole",
+		`{"queues":[{"name":"q","arguments":{"x-message-ttl":"5"}}]}`:    "x-message-ttl is 5; it has to be a whole",
 	} {
 		if _, err := Convert([]byte(text), Options{}); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: got %v, want %s", text, err, want)

@@ -139,14 +139,18 @@ func dueWithoutAMark(h hostRig) {
 	p, err := c.ExchangeProducer(h.Ctx, h.prefix+"first", client.ProducerOptions{Want: wire.Replicated(2, wire.Flushed)})
 	h.Check(err)
 	m := client.Message{Bytes: []byte("0"), IdempotencyKey: "once", Headers: wire.Headers{
-		{Key: "x-delay", Value: "1000"}, {Key: "kind", Value: "a"}, {Key: wire.HeaderOriginQueue, Value: "secret"},
+		{Key: "x-delay", Value: "1000"},
+		{Key: "kind", Value: "a"},
+		{Key: wire.HeaderOriginQueue, Value: "secret"},
 		{Key: "weida-held", Value: "1 "},
 	}}
 	h.Publish(p, m)
 	h.Publish(p, m)
 	time.Sleep(1500 * time.Millisecond)
 	want := wire.Headers{
-		{Key: "x-delay", Value: "-1000"}, {Key: "kind", Value: "a"}, {Key: wire.HeaderOriginQueue, Value: "secret"},
+		{Key: "x-delay", Value: "-1000"},
+		{Key: "kind", Value: "a"},
+		{Key: wire.HeaderOriginQueue, Value: "secret"},
 		{Key: wire.HeaderExchange, Value: h.prefix + "first"},
 	}
 	var found int
@@ -311,7 +315,7 @@ func requeueKeepsTheOrderOfDueTimes(h hostRig) {
 	h.Check(single.Nack(false, true))
 	h.Check(h.expect(deliveries, true, 0).Nack(true, true))
 	h.expect(deliveries, true, upTo(6)...)
-	h.Check(ch.Recover(true))
+	h.Check(ch.Recover(true)) //nolint:staticcheck // applications call it
 	h.expect(deliveries, true, upTo(6)...)
 	next := h.subscribe(h.ch, "q")
 	h.Check(ch.Close())

@@ -17,8 +17,8 @@ import (
 	"weida/internal/testbed/virtual"
 )
 
-// A fleet is an exchange whose subscribers have temporary queues, and come and go while jobs are published. The exchange
-// may hash, delay, and have an alternate. The ledger of a session needs fixed routes, so a fleet has its own.
+// A fleet is an exchange whose subscribers have temporary queues, and come and go while jobs are published. The
+// exchange may hash, delay, and have an alternate. The ledger of a session needs fixed routes, so a fleet has its own.
 
 const (
 	fleetSteps = 16

@@ -23,8 +23,10 @@ func TestRestoreKeepsTheMessagesOfADelayedExchange(t *testing.T) {
 		c.MakeQueue("full", control.QueueSpec{Limits: control.QueueLimits{Messages: 1}})
 		c.MakeQueue("rest", control.QueueSpec{})
 		c.MakeExchange("all-others", control.ExchangeFanout, control.Binding{Queue: "rest"})
-		c.Change(control.Mutation{Verb: control.Create, Kind: control.KindExchange, Name: "later",
-			Exchange: &control.ExchangeSpec{Type: control.ExchangeFanout, Delayed: true, AlternateExchange: "all-others"}})
+		c.Change(control.Mutation{
+			Verb: control.Create, Kind: control.KindExchange, Name: "later",
+			Exchange: &control.ExchangeSpec{Type: control.ExchangeFanout, Delayed: true, AlternateExchange: "all-others"},
+		})
 		c.Bind("later", control.Binding{Queue: "free"}, control.Binding{Queue: "full"})
 		_, err := c.client.PublishMessage(c.Ctx, "full", client.Message{Bytes: []byte("first")})
 		succeed(t, err)

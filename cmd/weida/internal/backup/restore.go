@@ -123,7 +123,8 @@ func (r *restoreRun) choose(b *archive.Backup) error {
 	b.Queues, b.Resources = nil, nil
 	for _, q := range queues {
 		names = append(names, q.Name)
-		if delays := routing.IsDelayQueue(q.Name); (delays && r.takesDelays(q)) || (!delays && r.Selection.takes(q.Resource)) {
+		delays := routing.IsDelayQueue(q.Name)
+		if (delays && r.takesDelays(q)) || (!delays && r.Selection.takes(q.Resource)) {
 			b.Queues = append(b.Queues, q)
 		}
 	}
