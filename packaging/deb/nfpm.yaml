@@ -28,6 +28,7 @@ contents:
   - {src: CONTRIBUTING.md, dst: /usr/share/doc/weida/CONTRIBUTING.md}
   - {src: SECURITY.md, dst: /usr/share/doc/weida/SECURITY.md}
   - {src: README.md, dst: /usr/share/doc/weida/README.md}
+  - {src: CHANGELOG.md, dst: /usr/share/doc/weida/CHANGELOG.md}
   - {src: STORE.md, dst: /usr/share/doc/weida/STORE.md}
   - {src: docs, dst: /usr/share/doc/weida/docs, type: tree}
   - {src: packaging/monitoring, dst: /usr/share/weida/monitoring, type: tree}
