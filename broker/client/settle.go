@@ -162,8 +162,8 @@ func (k *Consumer) currentPolicy() wire.Policy {
 	return k.policy
 }
 
-// awaitAckTimeout waits until the queue has an ack timeout, and returns it. It returns 0 if ctx or k ends first.
-func (k *Consumer) awaitAckTimeout(ctx context.Context) time.Duration {
+// AwaitAckTimeout waits until the queue has an ack timeout, and returns it. It returns 0 if ctx or k ends first.
+func (k *Consumer) AwaitAckTimeout(ctx context.Context) time.Duration {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	_ = waitFor(ctx, k.changed, &k.err, func() bool { return k.policy.AckTimeout > 0 })

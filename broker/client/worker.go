@@ -176,7 +176,7 @@ func (w *worker) keepOpen(ctx context.Context, d *Delivery) {
 		ctx, cancel = context.WithTimeout(ctx, w.o.ExtendLimit)
 		defer cancel()
 	}
-	for timeout := w.consumer.awaitAckTimeout(ctx); timeout > 0 && wait.Sleep(ctx, timeout/3); {
+	for timeout := w.consumer.AwaitAckTimeout(ctx); timeout > 0 && wait.Sleep(ctx, timeout/3); {
 		timeout = cmp.Or(duration(w.consumer.currentPolicy().AckTimeout), timeout)
 		if d.extendedFor() < timeout && d.Extend(ctx, timeout) != nil {
 			return

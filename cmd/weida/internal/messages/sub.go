@@ -163,10 +163,17 @@ func consume(
 	ctx context.Context, k *client.Consumer, out *subOutput, dir *outDir, f SubOptions, settle settler,
 ) (err error) {
 	t := newSettleLoop(context.WithoutCancel(ctx), out.Writer, settle, outputSync(dir, f))
+	ctx, t.failed = context.WithCancel(ctx)
+	defer t.failed()
+	piped := inPipe{deliveries: map[*client.Delivery]struct{}{}}
 	if f.removes() && dir == nil && isPipe(os.Stdout) {
 		out.pipe = os.Stdout
 		t.size = out.size
-		t.awaitTaken = func(end int64) error { return out.awaitTaken(end, f.Count > 0) }
+		t.awaitTaken = func(o output) error {
+			defer piped.remove(o.delivery)
+			return out.awaitTaken(o.end, f.Count > 0)
+		}
+		go piped.keepOpen(ctx, k)
 	}
 	defer func() { err = wording.Distinct(err, t.end()) }()
 	open := 0
@@ -184,7 +191,11 @@ func consume(
 		out.expect(d)
 		err = t.take(d, func(w *bufio.Writer) error {
 			out.begin()
-			return write(d, w, dir, f.JSON)
+			err := write(d, w, dir, f.JSON)
+			if err == nil && out.pipe != nil {
+				piped.add(d)
+			}
+			return err
 		})
 		if err != nil {
 			return err

@@ -19,10 +19,11 @@ type settleLoop struct {
 	out    *bufio.Writer
 	settle settler
 	sync   func() error // makes flushed output durable; nil if not needed
-	// For a pipe, size returns the bytes of output so far, and awaitTaken waits until so many have left it.
+	// For a pipe, size returns the bytes of output so far, and awaitTaken waits until an output has left it.
 	size       func() int64
-	awaitTaken func(end int64) error
-	stale      int // owned by run; deliveries whose stream ended before their settle
+	awaitTaken func(output) error
+	failed     func() // called after an error, to end the wait for deliveries
+	stale      int    // owned by run; deliveries whose stream ended before their settle
 
 	mu      sync.Mutex
 	moved   *sync.Cond // of mu
@@ -45,7 +46,8 @@ const unflushedMax = 256
 func newSettleLoop(ctx context.Context, out *bufio.Writer, settle settler, syncOutput func() error) *settleLoop {
 	t := &settleLoop{ctx: ctx, out: out, settle: settle, sync: syncOutput}
 	t.size = func() int64 { return 0 }
-	t.awaitTaken = func(int64) error { return nil }
+	t.awaitTaken = func(output) error { return nil }
+	t.failed = func() {}
 	t.moved = sync.NewCond(&t.mu)
 	t.ended.Go(t.run)
 	return t
@@ -95,7 +97,7 @@ func (t *settleLoop) run() {
 			}
 		}
 		for _, o := range batch {
-			err := t.awaitTaken(o.end)
+			err := t.awaitTaken(o)
 			if err == nil {
 				err = t.settle(o.delivery, t.ctx)
 			}
@@ -122,6 +124,7 @@ func (t *settleLoop) flush() []output {
 	// Deliveries printed completely before a failure are still settled. Later ones stay in the queue.
 	if err := t.out.Flush(); err != nil {
 		t.err = cmp.Or(t.err, err)
+		t.failed()
 		return nil
 	}
 	return batch
@@ -131,5 +134,6 @@ func (t *settleLoop) fail(err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.err = cmp.Or(t.err, err)
+	t.failed()
 	t.moved.Broadcast()
 }
