@@ -81,7 +81,7 @@ func (c *converter) convertPasswords(users map[string]user) error {
 			cores <- struct{}{}
 			group.Go(func() {
 				defer func() { <-cores }()
-				hash, err := s.Convert(client.Name, stored[client.Name])
+				hash, err := s.convertRepeatably(client.Name, stored[client.Name])
 				client.Spec.Passwords = []control.Password{{Hash: hash}}
 				if err != nil {
 					failures[i] = fmt.Errorf("the password of user %s cannot be carried over: %w; change it in RabbitMQ "+
@@ -108,6 +108,16 @@ func (s Secret) Convert(user string, stored []control.Password) (string, error) 
 		return "", err
 	}
 	return password.Wrap(hashKinds[s.Algorithm], user, s.Hash)
+}
+
+// convertRepeatably is Convert, but a plain password always gets the same hash for a user. The cluster can then
+// recognize one that it has revoked.
+func (s Secret) convertRepeatably(user string, stored []control.Password) (string, error) {
+	isSame := func(p control.Password) bool { return isRabbitMQs(p) && password.Matches(p.Hash, s.Plain) }
+	if s.Hash != "" || slices.ContainsFunc(stored, isSame) {
+		return s.Convert(user, stored)
+	}
+	return password.WrapPlain(user, s.Plain)
 }
 
 // Check returns the error of Convert, and is quick.

@@ -154,6 +154,9 @@ func TestPlainPasswordKeepsItsHashUntilItChanges(t *testing.T) {
 		return spec.Passwords[0].Hash
 	}
 	first := hashOf("one")
+	if again := hashOf("one"); again != first {
+		t.Errorf("a second conversion gives the hash %s after %s", again, first)
+	}
 	client := control.Client{Metadata: control.Metadata{Name: "u"}}
 	client.Spec.Passwords = []control.Password{{Hash: first}}
 	if again := hashOf("one", client); again != first {

@@ -183,3 +183,16 @@ func decode(text string) []byte {
 	}
 	return b
 }
+
+// WrapPlain is Wrap for a password that RabbitMQ has not hashed. Its salt follows from the user's name alone.
+func WrapPlain(user, password string) (string, error) {
+	if err := Check(password); err != nil {
+		return "", err
+	}
+	name := sha256.Sum256([]byte("weida password\n" + user))
+	input, err := RabbitSHA256.input(name[:saltSize], password)
+	if err != nil {
+		return "", err
+	}
+	return derive(RabbitSHA256, name[:saltSize], input)
+}
