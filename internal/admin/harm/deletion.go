@@ -161,6 +161,7 @@ func (r *removal) afterUnbind(name string) {
 	case r.lost[uid] == 0 || r.deleted[uid] || r.lost[uid] < r.routes.LenFrom(uid):
 	case e.Spec.AutoDelete:
 		r.warn("exchange/%s has autoDelete, so it is deleted with its last binding", name)
+		r.deleteDelayed(name)
 		r.deleteExchange(&e)
 	case e.Spec.AlternateExchange == "":
 		for _, s := range r.sendersTo(name) {
