@@ -23,7 +23,7 @@ type ending struct {
 	mu    slowlock.Mutex
 	keeps atomic.Uint64 // changed under mu; counts the calls of Keep
 
-	deadline   uint64 // guarded by mu; the time of State.UnusedUntil that lastExpiry is for
+	deadline   uint64 // guarded by mu; the time of State.KeptUntil that lastExpiry is for
 	lastExpiry uint64 // guarded by mu; the queue waits for the messages that expire up to this queue time
 }
 
@@ -42,7 +42,7 @@ func (q *Queue) graceLifetime() {
 func (m *Machine) announceUnused() {
 	var at uint64
 	if m.leading {
-		at, _ = m.q.state.UnusedUntil()
+		at, _ = m.q.state.KeptUntil()
 	}
 	ownerless := m.leading && m.q.isOwnerless(m.q.state)
 	if ((at != m.unusedUntil && at != 0) || ownerless != m.ownerless) && m.q.o.Unused != nil {
@@ -58,12 +58,12 @@ func (q *Queue) Ownerless() bool { return read(q, q.isOwnerless) }
 func (q *Queue) isOwnerless(s *queue.State) bool { return s.Ownerless() && !q.polled.Load() }
 
 // UntilUnused returns how long the leader has to wait before it proposes queue.EndUnused. ok is as for
-// queue.State.UnusedUntil.
+// queue.State.KeptUntil.
 func (q *Queue) UntilUnused() (wait time.Duration, ok bool) {
 	var at uint64
 	var ended bool
 	q.Read(func(s *queue.State) {
-		at, ok = s.UnusedUntil()
+		at, ok = s.KeptUntil()
 		ended = s.Ended()
 	})
 	if !ok || ended {
@@ -83,7 +83,7 @@ func (q *Queue) UntilUnused() (wait time.Duration, ok bool) {
 // late, and a queue that delays messages would otherwise delete them.
 func (q *Queue) EndUnused(ctx context.Context, delay func() time.Duration) time.Duration {
 	keeps := q.ending.keeps.Load()
-	if wait, _ := q.UntilUnused(); wait > 0 {
+	if wait, ends := q.UntilUnused(); wait > 0 || !ends {
 		return wait
 	}
 	if wait := q.untilLastDeadLetter(false); wait > 0 {
@@ -106,7 +106,7 @@ func (q *Queue) untilLastDeadLetter(begin bool) (wait time.Duration) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	q.Read(func(s *queue.State) {
-		deadline, unused := s.UnusedUntil()
+		deadline, unused := s.KeptUntil()
 		if begin && unused && e.deadline != deadline {
 			e.deadline = deadline
 			e.lastExpiry = now + min(s.Policy().Expires, millis(lastDeadLettersWait))

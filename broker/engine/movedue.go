@@ -1,7 +1,6 @@
 package engine
 
 import (
-	"cmp"
 	"time"
 
 	"weida/broker/control"
@@ -20,8 +19,9 @@ const ExchangeWait = 5 * time.Minute
 
 // dueRouting is the state of a Mover of due messages.
 type dueRouting struct {
-	unboundSince time.Time // since when a due message has found no exchange, or a new one without a binding; or zero
-	restingSince time.Time // when the last step has found nothing to do; or zero
+	exchange      uint64    // the uid that the exchange had at the last message without a route; 0 if it was absent
+	exchangeSince time.Time // of the first such message since that uid has changed; or zero
+	restingSince  time.Time // when the last step has found nothing to do; or zero
 }
 
 // routesDue reports whether the queue is that of a delayed exchange.
@@ -66,16 +66,18 @@ func (r *deadLetterRouter) readableDue(h wire.Headers, past *messagePast) routin
 }
 
 // hasNoRoute reports whether a due message that reaches no queue is dropped. One that a stopped route matches waits.
+// So does one that a successor of its auto-delete exchange may yet get a binding for.
 func (m *Mover) hasNoRoute(s *control.State, exchange string, msg *routing.Message) bool {
 	e, found := s.Exchange(exchange)
-	if found && (!e.Spec.AutoDelete || e.Status.Bindings > 0) {
-		m.due.unboundSince = time.Time{}
-	} else {
-		now := m.q.o.Clock.Now()
-		m.due.unboundSince = cmp.Or(m.due.unboundSince, now)
-		if now.Sub(m.due.unboundSince) < ExchangeWait {
-			return false
-		}
+	now := m.q.o.Clock.Now()
+	if m.due.exchangeSince.IsZero() || m.due.exchange != e.Metadata.UID {
+		m.due.exchange = e.Metadata.UID
+		m.due.exchangeSince = now
+	}
+	isSuccessor := e.Metadata.UID > uint64(m.q.ID()) // a uid is the index of the entry that created the resource
+	awaitsBindings := !found || (e.Spec.AutoDelete && (isSuccessor || e.Status.Bindings == 0))
+	if awaitsBindings && now.Sub(m.due.exchangeSince) < ExchangeWait {
+		return false
 	}
 	return !found || !control.RoutesOf(s).WouldRoute(e.Metadata.UID, msg)
 }

@@ -472,7 +472,7 @@ func (s *State) ClusterVersion() uint32 {
 // fieldsVersion is ClusterVersion without the added fields of the policy. Its cases are in descending order of version.
 func (s *State) fieldsVersion() uint32 {
 	switch {
-	case s.expiries.spared.end != 0:
+	case len(s.expiries.spared) > 0:
 		return feature.ComputedPolicies
 	case s.backlog.owed.count > 0:
 		return feature.OwedMessages

@@ -66,6 +66,15 @@ func (s *State) UnusedUntil() (ms uint64, ok bool) {
 	return s.lifetime.unusedSince + min(s.lifetime.unusedMax(&s.policy), durationMax), true
 }
 
+// KeptUntil is UnusedUntil for the leader that proposes EndUnused. An auto-delete queue without an expiry that a client
+// has declared since its last consumer counts as a new one, which waits for its first consumer.
+func (s *State) KeptUntil() (ms uint64, ok bool) {
+	if s.lifetime.redeclared && !s.lifetime.ended && s.policy.Expires == 0 {
+		return 0, false
+	}
+	return s.UnusedUntil()
+}
+
 // Abandoned reports whether an auto-delete queue has had a consumer, and now has only cancelled ones and pulls. It is
 // false while a message is unsettled, while the queue is paused, and if a client has declared the queue since.
 // An abandoned queue cannot end while a message waits for a move.

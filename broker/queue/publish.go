@@ -126,7 +126,9 @@ func (s *State) store(c *Command, p *producer, m message) uint64 {
 // enqueue adds the message of a publish to the backlog.
 func (s *State) enqueue(offset uint64, c *Command, m message) {
 	b := &s.backlog
-	if c.Age != 0 && c.Scheduled { // it has its own age, and must not make later messages younger
+	if c.Age == AgeSpared {
+		s.expiries.spared = s.expiries.spared.upTo(offset+1, math.MaxUint64)
+	} else if c.Age != 0 && c.Scheduled { // it has its own age, and must not make later messages younger
 		s.expiries.keepAge(&b.present, offset, durationMax, s.clock.now)
 	} else if c.Age != 0 {
 		s.expiries.keepAge(&b.present, offset, c.Age, s.clock.now)

@@ -204,7 +204,11 @@ func (s *State) addScheduled(c *Command, offset uint64) {
 	}
 	x.byWall.add(offset, min(c.DueWall, durationMax), &s.clock)
 	if c.Age != 0 && c.DueWall <= uint64(s.clock.timeOfDay()) {
-		x.arrivals.put(offset, s.clock.now+ageOffset-min(c.Age, durationMax))
+		age := min(c.Age, durationMax)
+		if age == AgeSpared {
+			age = 1
+		}
+		x.arrivals.put(offset, s.clock.now+ageOffset-age)
 	}
 }
 

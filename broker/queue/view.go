@@ -153,7 +153,7 @@ func (s *State) describe(offset uint64, m message) Message {
 		Producer: s.producers.named(m.slot), Published: e.published.of(offset, s.clock.now), Expires: e.of(offset),
 	}
 	msg.TrustedOrigin, msg.Age = b.hasTrustedOrigin(offset, msg.Producer), e.ageAt(offset, msg.Published)
-	msg.Spared = offset < e.spared.end
+	msg.Spared = offset < e.spared.end()
 	if offset >= b.cursor {
 		return msg
 	}

@@ -3,6 +3,10 @@ package wire
 // The frames of this file carry a message into a backup and out of it, with all that decides its future. They need the
 // role admin.
 
+// AgeSpared, in place of an age, says that the queue's time to live does not act on a message. The message is from
+// before the policy that has set it. Below cluster version 12, it counts as 1.
+const AgeSpared = 100 * 365 * 24 * 60 * 60 * 1000
+
 // Restored is what a restored message has beside the fields of an ordinary Publish. It needs MaintenanceVersion.
 type Restored struct {
 	// Age is the milliseconds since the message's first publish. The queue's time to live counts from there.

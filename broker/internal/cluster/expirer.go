@@ -143,7 +143,7 @@ func (e *expirer) expire(ctx context.Context, q *engine.Queue) time.Duration {
 // untilReleased returns how long the clients that have declared a queue still hold it.
 func (e *expirer) untilReleased(ctx context.Context, q *engine.Queue, k *control.Queue) time.Duration {
 	var deadline uint64
-	q.Read(func(s *queue.State) { deadline, _ = s.UnusedUntil() })
+	q.Read(func(s *queue.State) { deadline, _ = s.KeptUntil() })
 	overdue := time.Duration(max(q.Time(), deadline)-deadline) * time.Millisecond
 	if e.held == nil || hasEnded(q, k) || overdue > holdsPatience {
 		return 0

@@ -40,8 +40,8 @@ func (d describer) forBackup(m *queue.Message) *wire.BackupInfo {
 	info := &wire.BackupInfo{OwnTTL: min(ttl, feature.LongTimeMaxMS), UntrustedOrigin: !m.TrustedOrigin}
 	if d.ttl > 0 {
 		info.Age = max(d.age(m), 1)
-		if m.Spared { // its age would let it expire in the restore
-			info.Age = 1
+		if m.Spared {
+			info.Age = wire.AgeSpared
 		}
 	}
 	return info

@@ -229,6 +229,45 @@ func dueAfterItsExchange(h hostRig) {
 	}
 }
 
+// A subscriber that returns binds its queues one after the other.
+func TestDueMessagesWaitForEachBindingOfTheNextExchange(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		h, queues := newHost(start(t, 1)), []string{"a", "b", "c"}
+		h.delayedAs("later", "direct", true, nil)
+		for _, name := range queues {
+			h.declare(name, true, nil)
+			h.Check(h.ch.QueueBind(name, name, "later", false, nil))
+			h.publisher(h.conn).storeDelayed("later", name, 0, 3)
+		}
+		for _, name := range queues {
+			h.Check(h.ch.QueueUnbind(name, name, "later", nil))
+		}
+		time.Sleep(5 * time.Second)
+		h.delayedAs("later", "direct", true, nil)
+		for _, name := range queues {
+			h.Check(h.ch.QueueBind(name, name, "later", false, nil))
+			h.expect(h.subscribe(h.ch, name), false, upTo(3)...)
+			time.Sleep(3 * time.Second)
+		}
+	})
+}
+
+func TestUnbindThatEndsADelayedExchangeNeedsConsent(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		h := newHost(start(t, 1))
+		h.declare("q", true, nil)
+		h.delayedAs("later", "fanout", true, nil)
+		h.Check(h.ch.QueueBind("q", "", "later", false, nil))
+		h.publisher(h.conn).store("later", "", delayedBy(0, 120_000))
+		_, err := h.Admin(0).Unbind(h.Ctx, h.prefix+"later", []control.Binding{{Queue: h.prefix + "q"}}, false)
+		if err == nil || !strings.Contains(err.Error(), "the delayed messages in it: 1 message") {
+			t.Errorf("the unbind ends with %v", err)
+		}
+	})
+}
+
 func TestQueueOfAnEndedExchangeExpires(t *testing.T) {
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {

@@ -185,3 +185,25 @@ func TestUnroutableMessageIsNotConfirmedByOldBindings(t *testing.T) {
 		}
 	})
 }
+
+func TestSuccessorThatDeclaresKeepsTheQueueUntilItConsumes(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r := start(t, 3)
+		r.MakeExchange("events", control.ExchangeDirect)
+		conn, socket := r.connectWithSocket(r.url(1), time.Minute)
+		r.subscribeAutoDelete(conn, "own")
+		r.Check(socket.Close())
+		time.Sleep(time.Second)
+		p := r.publisher(r.connect(0))
+		r.Check(errorOf(p.QueueDeclare("own", false, true, false, false, nil)))
+		p.store("", "own", numbered(0))
+		time.Sleep(30 * time.Second)
+
+		conn, socket = r.connectWithSocket(r.url(1), time.Minute)
+		_, deliveries := r.subscribeAutoDelete(conn, "own")
+		receive(r, deliveries)
+		r.Check(socket.Close())
+		r.AwaitGone("own")
+	})
+}

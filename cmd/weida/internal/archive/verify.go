@@ -80,7 +80,11 @@ func (q *Queue) count(m *Message) {
 		q.DelayedInGroups++
 	}
 	q.Longest = max(q.Longest, m.Delay, m.TTL)
-	q.Oldest = max(q.Oldest, m.Age)
+	if m.Age == wire.AgeSpared*time.Millisecond {
+		q.Oldest = max(q.Oldest, time.Millisecond)
+	} else {
+		q.Oldest = max(q.Oldest, m.Age)
+	}
 	if m.Headers.Get(wire.HeaderOriginQueue) != "" && !m.Settled() {
 		q.Origins[m.Origin]++
 	}

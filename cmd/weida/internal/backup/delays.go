@@ -49,17 +49,34 @@ func (g deadLetterGraph) addDelays(queue, exchange string) {
 
 // takesDelays reports whether a restore loads the queue of a delayed exchange. Its messages may reach any queue, so a
 // restore of some queues loads it only by name. The cluster creates an empty one.
-func (r *restoreRun) takesDelays(q *archive.Queue) bool {
+func (r *restoreRun) takesDelays(q *archive.Queue, others []archive.Resource) bool {
 	if q.Messages == 0 {
 		return false
 	}
-	if slices.Contains(r.Selection.Only, q.Name) || (r.Selection.takes(q.Resource) && !r.SkipExchanges) {
+	if slices.Contains(r.Selection.Only, q.Name) ||
+		(r.Selection.takes(q.Resource) && !r.SkipExchanges && !r.skipsTarget(q, others)) {
 		return true
 	}
 	r.skipped = append(r.skipped, Line{Kind: control.KindQueue, Name: q.Name, Result: "skipped", Notes: []string{
 		"left out, and waiting in a delayed exchange: " + wording.Amount(q.Messages, "message") + "; --queue restores them",
 	}})
 	return false
+}
+
+// skipsTarget reports whether --skip-queue names a queue that the messages of a delayed exchange can reach.
+func (r *restoreRun) skipsTarget(q *archive.Queue, others []archive.Resource) bool {
+	g := make(deadLetterGraph)
+	for _, e := range others {
+		if control.Kind(e.Kind) != control.KindExchange {
+			continue
+		}
+		g.addAlternate(e.Name, specOf[control.ExchangeSpec](e.Spec).AlternateExchange)
+		for _, b := range e.Bindings {
+			g.addBinding(e.Name, control.Binding(b))
+		}
+	}
+	targets := g.targets(place{control.KindExchange, policyOf(q.Spec).DeadLetterExchange})
+	return slices.ContainsFunc(targets, func(name string) bool { return slices.Contains(r.Selection.Skip, name) })
 }
 
 func (s *restoreStep) delays() bool { return s.queue != nil && routing.IsDelayQueue(s.manifest.Name) }

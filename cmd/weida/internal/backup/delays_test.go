@@ -2,6 +2,7 @@ package backup
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 	"testing"
 	"time"
@@ -9,6 +10,7 @@ import (
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
+	"weida/cmd/weida/internal/archive"
 	"weida/internal/protocol/routing"
 	"weida/internal/testbed/virtual"
 )
@@ -72,4 +74,29 @@ func TestDelayQueueIsCopiedBetweenItsSourcesAndItsTargets(t *testing.T) {
 	if length := g.lengths(); length("source") <= length(name) || length(name) <= length("target") {
 		t.Errorf("the graph is %v", g)
 	}
+}
+
+func TestRestoreWithoutATargetLeavesTheDelayedMessagesInTheFile(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		c := startTestCluster(t, 1)
+		c.MakeQueue("target", control.QueueSpec{})
+		c.Change(control.Mutation{
+			Verb: control.Create, Kind: control.KindExchange, Name: "later",
+			Exchange: &control.ExchangeSpec{Type: control.ExchangeFanout, Delayed: true},
+		})
+		c.Bind("later", control.Binding{Queue: "target"})
+		p, err := c.client.ExchangeProducer(c.Ctx, "later", client.ProducerOptions{})
+		succeed(t, err)
+		c.Publish(p, client.Message{Headers: wire.Headers{{Key: "x-delay", Value: "600000"}}})
+		for skipped, want := range map[string]bool{"demo": true, "target": false} {
+			r, contents := &restoreRun{}, c.backUpAll()
+			r.Selection.Skip = []string{skipped}
+			succeed(t, r.choose(contents))
+			got := slices.ContainsFunc(contents.Queues, func(q *archive.Queue) bool { return routing.IsDelayQueue(q.Name) })
+			if got != want || (len(r.skipped) == 0) != want {
+				t.Errorf("without %s, the delayed messages are loaded: %t; the report has %+v", skipped, got, r.skipped)
+			}
+		}
+	})
 }

@@ -124,7 +124,7 @@ func (r *restoreRun) choose(b *archive.Backup) error {
 	for _, q := range queues {
 		names = append(names, q.Name)
 		delays := routing.IsDelayQueue(q.Name)
-		if (delays && r.takesDelays(q)) || (!delays && r.Selection.takes(q.Resource)) {
+		if (delays && r.takesDelays(q, others)) || (!delays && r.Selection.takes(q.Resource)) {
 			b.Queues = append(b.Queues, q)
 		}
 	}
