@@ -73,7 +73,8 @@ func quarantined(t *testing.T, dir string) int {
 	return len(list)
 }
 
-// flipped changes a byte in the middle of what is written of a group's last segment.
+// flipped changes a byte of a record's header in the middle of a group's last segment. The log would open around a
+// damaged body.
 func flipped(dir string) error {
 	list, err := filepath.Glob(filepath.Join(dir, "*.seg"))
 	for _, path := range slices.Backward(list) {
@@ -83,7 +84,7 @@ func flipped(dir string) error {
 		}
 		// A shorter one was made ahead, or is the end of a log that nothing promises yet.
 		if n := len(bytes.TrimRight(b, "\x00")); n >= 4<<10 {
-			b[n/2] ^= 0x10
+			b[bytes.LastIndex(b[:n/2], []byte("WERC"))+20] ^= 0x10
 			return os.WriteFile(path, b, 0o600)
 		}
 	}
