@@ -87,6 +87,7 @@ func (s *site) configOf(path string) broker.Config {
 	c, err := f.Config(path)
 	s.Check(err)
 	c.Wait, c.RabbitMQAPI = s.Ctx, true
+	c.AllowVolatileData = true // the temporary directory may be in memory
 	return c
 }
 
