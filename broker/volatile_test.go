@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"log/slog"
 	"os"
 	"strings"
 	"testing"
@@ -23,12 +24,14 @@ func TestNodeRefusesDataInMemory(t *testing.T) {
 	if files, _ := os.ReadDir(dir); len(files) > 0 {
 		t.Errorf("the refused node has written %v", files)
 	}
+	var log strings.Builder
 	c.AllowVolatileData = true
+	c.Log = slog.New(slog.NewTextHandler(&log, nil))
 	n, err := Open(c)
 	if err == nil {
 		err = n.Close()
 	}
-	if err != nil {
-		t.Error(err)
+	if err != nil || !strings.Contains(log.String(), `level=WARN msg="allowVolatileData is set,`) {
+		t.Errorf("the error is %v, and the log %s", err, &log)
 	}
 }

@@ -204,19 +204,16 @@ func TestStopBesideARequest(t *testing.T) {
 func TestStopWithAdmin(t *testing.T) {
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
-		var log strings.Builder
-		r := rig.NewFrames(t, func(c *broker.Config) {
-			c.Admin = "127.0.0.1:0"
-			c.Log = slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}))
-		})
+		log := new(rig.LogCapture)
+		r := rig.NewFrames(t, log.Attach, func(c *broker.Config) { c.Admin = "127.0.0.1:0" })
 		answer, err := virtual.HTTP(nil).Get("http://" + r.Nodes[0].AdminAddr().String() + "/readyz")
 		r.Check(err)
 		if err := answer.Body.Close(); err != nil || answer.StatusCode != http.StatusOK {
 			t.Errorf("%v, %v", answer.Status, err)
 		}
 		r.Close()
-		if log.Len() > 0 {
-			t.Errorf("a stop without sessions warned: %s", log.String())
+		if warnings := log.Warnings(); len(warnings) > 0 {
+			t.Errorf("a stop without sessions warned: %s", warnings)
 		}
 		c := r.Configs[0]
 		c.Admin = "0.0.0.0:0"

@@ -180,7 +180,7 @@ func TestOrderlyRestartLogsNoWarning(t *testing.T) {
 			time.Sleep(10 * time.Second)
 			r.Start(i)
 		}
-		if warnings := said.With("level=WARN"); len(warnings) > 0 || len(said.With("link down", "name=n1")) == 0 {
+		if len(said.Warnings()) > 0 || len(said.With("link down", "name=n1")) == 0 {
 			t.Errorf("the log is\n%s", said)
 		}
 		r.Stop(2)

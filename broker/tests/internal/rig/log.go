@@ -35,3 +35,10 @@ func (j *LogCapture) With(texts ...string) []string {
 		return slices.ContainsFunc(texts, func(s string) bool { return !strings.Contains(line, s) })
 	})
 }
+
+// Warnings returns the warnings and errors, except the one that a node gives if the temporary directory is in memory.
+func (j *LogCapture) Warnings() []string {
+	return slices.DeleteFunc(append(j.With("level=WARN"), j.With("level=ERROR")...), func(line string) bool {
+		return strings.Contains(line, `msg="allowVolatileData is set,`)
+	})
+}
