@@ -52,12 +52,19 @@ func TestRestoreExpiresNoMessageThatAPolicyHasSpared(t *testing.T) {
 			},
 		})
 		time.Sleep(3 * time.Second)
+		_, err = source.client.Publish(source.Ctx, "q", []byte("new"))
+		succeed(t, err)
 		target.restoreAll(source.backUpAll())
-		time.Sleep(5 * time.Second)
-		for _, c := range []*testCluster{source, target} {
-			if ready, ttl := c.Live("q").Ready, c.Queue("q").Spec.Delivery.TTL; ready != 1 || ttl == 0 {
-				t.Errorf("%d messages are ready, with the ttl %d", ready, ttl)
+		again := startTestCluster(t, 1)
+		again.restoreAll(target.backUpAll())
+		time.Sleep(25 * time.Second) // longer than the time to live, also if that counted from the restore
+		for i, c := range []*testCluster{source, target, again} {
+			d := c.lease("q")
+			if body := string(c.Body(d)); body != "old" {
+				t.Errorf("cluster %d delivers %q", i, body)
 			}
+			succeed(t, d.Accept(c.Ctx))
+			c.Until("the later message has expired", func() bool { return c.Live("q").Expired == 1 })
 		}
 	})
 }
