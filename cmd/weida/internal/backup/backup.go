@@ -47,6 +47,7 @@ type backupRun struct {
 	exclusive map[string]bool   // the names of the queues that are left out for that reason
 	exchanges map[string]bool   // the names of those that it takes
 	names     map[uint64]string // of the queues that it takes, by uid
+	listed    time.Time         // when it began to list the resources
 	awaited   string            // the queue that the backup was waiting for when it failed
 }
 
@@ -133,7 +134,7 @@ func (b *backupRun) run(ctx context.Context) (_ *Report, err error) {
 	return report, file.commit()
 }
 
-// queues copies the queues, so that a dead letter that moves meanwhile is in at least one copy.
+// queues copies the queues, so that a dead letter that moves meanwhile is in at least one copy, or it fails.
 func (b *backupRun) queues(ctx context.Context, queues []*adminclient.Resource, report *Report) error {
 	b.names = make(map[uint64]string)
 	for _, it := range queues {
@@ -142,6 +143,7 @@ func (b *backupRun) queues(ctx context.Context, queues []*adminclient.Resource, 
 	}
 	toHold, held := b.graph.sortSourcesFirst(queues), make(holds)
 	defer held.abandon(ctx)
+	order := newCopyOrder(queues, toHold)
 	for i, it := range queues {
 		for _, source := range slices.DeleteFunc(toHold[i], neverPlaced) {
 			h, err := beginHold(ctx, b.api, source, b.Timeout)
@@ -160,7 +162,7 @@ func (b *backupRun) queues(ctx context.Context, queues []*adminclient.Resource, 
 		}
 		report.add(line)
 	}
-	return nil
+	return b.checkDeadLetters(ctx, order)
 }
 
 // neverPlaced reports whether a queue has had no replica, and so has no messages.
@@ -205,6 +207,7 @@ func liveBytes(queues []*adminclient.Resource, skipHistory bool) (total int64) {
 // resources lists what the backup takes, and reports what it leaves out.
 func (b *backupRun) resources(ctx context.Context, report *Report) (queues, others []*adminclient.Resource, err error) {
 	var names []string
+	b.listed = time.Now()
 	for _, row := range kinds.Applied {
 		k := row.Kind
 		items, err := listCurrent(ctx, b.api, k, !b.AllowStale)

@@ -104,6 +104,13 @@ func (c *testCluster) rejectAll() (stop func()) {
 
 // backUpAll writes all exchanges and queues to a file, and returns its contents.
 func (c *testCluster) backUpAll() *archive.Backup {
+	contents, err := c.backUpAround(func() {})
+	c.Check(err)
+	return contents
+}
+
+// backUpAround is backUpAll that calls meanwhile between the list of the resources and the copy of the queues.
+func (c *testCluster) backUpAround(meanwhile func()) (*archive.Backup, error) {
 	f, err := os.Create(filepath.Join(c.T.TempDir(), "backup"))
 	c.Check(err)
 	c.T.Cleanup(func() { c.Check(f.Close()) })
@@ -119,10 +126,11 @@ func (c *testCluster) backUpAll() *archive.Backup {
 	for _, it := range exchanges {
 		c.Check(b.exchange(c.Ctx, it, report))
 	}
-	c.Check(errors.Join(b.queues(c.Ctx, queues, report), b.writer.Close()))
-	contents, err := archive.Verify(f)
-	c.Check(err)
-	return contents
+	meanwhile()
+	if err := errors.Join(b.queues(c.Ctx, queues, report), b.writer.Close()); err != nil {
+		return nil, err
+	}
+	return archive.Verify(f)
 }
 
 func (c *testCluster) restoreAll(contents *archive.Backup) {

@@ -34,9 +34,12 @@ func (b *backupRun) takesDelays(it *adminclient.Resource) bool {
 
 // withoutUnselectedDelays removes the queues of the delayed exchanges that --queue leaves out.
 func (b *backupRun) withoutUnselectedDelays(queues []*adminclient.Resource) []*adminclient.Resource {
-	return slices.DeleteFunc(queues, func(it *adminclient.Resource) bool {
-		return !b.Selection.takes(resourceOf(it)) && !b.exchanges[policyOf(it.Spec).DeadLetterExchange]
-	})
+	return slices.DeleteFunc(queues, func(it *adminclient.Resource) bool { return !b.selectsQueue(it) })
+}
+
+// selectsQueue reports whether the selection has a queue, or the delayed exchange of that queue.
+func (b *backupRun) selectsQueue(it *adminclient.Resource) bool {
+	return b.Selection.takes(resourceOf(it)) || (b.takesDelays(it) && b.exchanges[policyOf(it.Spec).DeadLetterExchange])
 }
 
 // addDelays lets the queue of a delayed exchange lead to the exchange's targets, and the exchange to that queue too.
