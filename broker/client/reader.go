@@ -122,6 +122,10 @@ func (r *Reader) Next(ctx context.Context) (*Record, error) {
 // AwaitName waits until the reader has its name. It returns the error of ctx, or the one that has ended the reader.
 func (r *Reader) AwaitName(ctx context.Context) error { return r.inbox.awaitActive(ctx) }
 
+// NameLost returns a channel that gets a value when the reader has connected again, and another has its name. The
+// reader then waits for the name. The channel holds one value, and is never closed.
+func (r *Reader) NameLost() <-chan struct{} { return r.inbox.lost }
+
 // Context returns a context that ends when the reader fetches no more. Its cause is the final error of Next, such as
 // wire.Unsubscribed after an operator has closed the reader.
 func (r *Reader) Context() context.Context { return r.lifetime }

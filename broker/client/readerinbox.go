@@ -16,6 +16,7 @@ import (
 type readerInbox struct {
 	window uint64
 	grant  chan struct{} // signals that limit must be sent
+	lost   chan struct{} // signals that another reader has taken the name
 
 	mu      sync.Mutex
 	changed sync.Cond
@@ -26,6 +27,7 @@ type readerInbox struct {
 	limit    uint64 // for the current stream
 	start    *wire.Reading
 	active   bool  // the current stream has the reader's name, or needs none
+	waits    bool  // the last READING has said that another reader has the name
 	complete bool  // the node has sent all messages
 	err      error // follows the items
 }
@@ -43,7 +45,7 @@ type readerItem struct {
 func (i readerItem) isResult() bool { return i.record != nil || i.gap != nil }
 
 func newReaderInbox(window uint64) *readerInbox {
-	in := &readerInbox{window: window, limit: window, grant: make(chan struct{}, 1)}
+	in := &readerInbox{window: window, limit: window, grant: make(chan struct{}, 1), lost: make(chan struct{}, 1)}
 	in.changed.L = &in.mu
 	return in
 }
@@ -161,6 +163,10 @@ func (in *readerInbox) ready() bool {
 // setStart keeps the first READING that does not wait.
 func (in *readerInbox) setStart(f wire.Reading) {
 	in.update(func() {
+		if f.Waits && !in.waits && in.start != nil {
+			wait.Notify(in.lost)
+		}
+		in.waits = f.Waits
 		in.active = !f.Waits
 		if in.start == nil || in.start.Waits {
 			in.start = &f

@@ -71,7 +71,7 @@ func Read(ctx context.Context, cluster remote.Cluster, queue string, o ReadOptio
 		fmt.Fprintf(os.Stderr, "the reader %q goes on at its stored position; --reset would start it at --from or --last\n",
 			o.Reader)
 	}
-	run.warnOfWait()
+	run.warnOfWaits()
 	ctx, hungUp := survivingSignals(ctx) // a reader that closes its connection frees its name at once
 	run.dir, run.savedAt, run.nextAt = dir, time.Now(), time.Now()
 	run.watchesPipe = o.Reader != "" && dir == nil && isPipe(os.Stdout)

@@ -10,6 +10,7 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/wire"
+	"weida/internal/host/wait"
 )
 
 // A named reader can lose its name while its process is stopped or its output is blocked. It then prints nothing that
@@ -32,10 +33,18 @@ func hasCode(err error, code wire.Code) bool {
 
 func isNameLost(err error) bool { return hasCode(err, wire.ReaderConflict) }
 
-func (r *reading) warnOfWait() {
-	if r.reader.Start().Waits {
-		fmt.Fprintf(os.Stderr, "warning: another reader has the name %q; waiting until it ends\n", r.o.Reader)
+// warnOfWaits says each time that the present reader begins to wait for its name.
+func (r *reading) warnOfWaits() {
+	reader := r.reader
+	warning := fmt.Sprintf("warning: another reader has the name %q; waiting until it ends", r.o.Reader)
+	if reader.Start().Waits {
+		fmt.Fprintln(os.Stderr, warning)
 	}
+	go func() {
+		for wait.For(reader.Context(), reader.NameLost()) {
+			fmt.Fprintln(os.Stderr, warning)
+		}
+	}()
 }
 
 // printWhileNamed is printAll, but with --follow it waits for a lost name, and goes on at the stored position.
@@ -62,7 +71,7 @@ func (r *reading) printWhileNamed(ctx context.Context, conditions *matcher) erro
 			return err
 		}
 		r.reader = next
-		r.warnOfWait()
+		r.warnOfWaits()
 	}
 }
 
