@@ -58,5 +58,6 @@ const (
 	// LossUncleanElection means that a Kafka replica that lacks confirmed messages may become leader.
 	LossUncleanElection = "unclean-election"
 	// LossCompaction means that Kafka may remove a record before a source reads it, because a later one has its key.
+	// For JetStream it covers each removal of an unread message.
 	LossCompaction = "compaction"
 )

@@ -66,7 +66,8 @@ func (s *source) prepare(ctx context.Context, o driver.Options) error {
 		return err
 	}
 	info := stream.CachedInfo()
-	s.partition, s.guarantee = s.partitionOf(info), sourceGuarantee(info.Config, s.name)
+	s.partition = s.partitionOf(info)
+	s.watch = removalWatchOf(info.Config, s.filter(), o.Losses)
 	skip, err := s.skipsExisting(ctx, o, existing, info)
 	if err != nil {
 		return err
@@ -96,11 +97,18 @@ func (s *source) prepare(ctx context.Context, o driver.Options) error {
 	if err != nil {
 		return err
 	}
+	if stored.Highest > 0 {
+		p.Next = max(p.Next, stored.Highest+1)
+	}
 	if from > 0 {
 		p.begin(from, newEpochID())
 		floor = min(floor, from-1)
 		p.Start, p.Restart = min(p.Start, floor), floor+1
 	}
+	if err := s.checkRemoved(ctx, info.State, &p, floor); err != nil {
+		return err
+	}
+	s.guarantee = sourceGuarantee(info.Config, s.name, p.Unchecked)
 	s.remember(p, floor)
 	config := s.configure(existing, info, o.Window)
 	s.batch = min(maxBatch, max(o.Window, 1), cmp.Or(config.MaxRequestBatch, maxBatch))
@@ -152,6 +160,9 @@ func (s *source) recall(
 		}
 		if why := s.mismatch(existing, p.Connector == connector); why != "" {
 			return p, 0, s.unsuitable(why)
+		}
+		if p.Connector != connector || !slices.Equal(filtersOf(existing.Config), []string{s.filter()}) {
+			p.forgetNext()
 		}
 		floor = existing.AckFloor.Stream
 	}
@@ -271,14 +282,17 @@ func (s *source) Probe(ctx context.Context) (g driver.Guarantee, _ error) {
 		if s.partitionOf(stream.CachedInfo()) != s.partition {
 			return errors.New("the stream " + s.stream + " was created again")
 		}
-		g = sourceGuarantee(stream.CachedInfo().Config, s.name)
 		consumer, err := stream.Consumer(ctx, s.name)
 		if err != nil {
+			return err
+		}
+		if err := s.lookAhead(ctx, stream.CachedInfo().State, consumer.CachedInfo()); err != nil {
 			return err
 		}
 		s.memory.mu.Lock()
 		p := s.memory.progress
 		s.memory.mu.Unlock()
+		g = sourceGuarantee(stream.CachedInfo().Config, s.name, p.Unchecked)
 		config := consumer.CachedInfo().Config
 		if text, err := json.Marshal(p); err != nil || string(text) == config.Metadata[progressKey] {
 			return err

@@ -47,7 +47,7 @@ func sinkGuarantee(info *js.StreamInfo) driver.Guarantee {
 	return g
 }
 
-func sourceGuarantee(config js.StreamConfig, consumer string) driver.Guarantee {
+func sourceGuarantee(config js.StreamConfig, consumer string, unchecked bool) driver.Guarantee {
 	retention := "limits"
 	switch config.Retention {
 	case js.InterestPolicy:
@@ -58,9 +58,11 @@ func sourceGuarantee(config js.StreamConfig, consumer string) driver.Guarantee {
 	}
 	basis := fmt.Sprintf("The consumer %s reads the stream %s, which has %s retention, and its sequences identify "+
 		"the messages", consumer, config.Name, retention)
-	sized := config.MaxMsgs > 0 || config.MaxBytes > 0
-	if config.MaxAge > 0 || sized && config.Discard == js.DiscardOld ||
-		config.MaxMsgsPerSubject > 0 && !config.DiscardNewPerSubject {
+	switch {
+	case unchecked:
+		basis += "; the stream has removed messages while the source was away or behind, and JetStream does not show " +
+			"whether its filter had selected any"
+	case limitsRemove(config):
 		basis += "; the stream's limits can remove messages before they are read"
 	}
 	return driver.Guarantee{Basis: basis + "."}

@@ -36,6 +36,12 @@ type progress struct {
 	Epochs    []epoch `json:"epochs,omitempty"`
 	// Restart is the sequence to which the consumer has yet to be reset, or 0.
 	Restart uint64 `json:"restart,omitempty"`
+	// Next is the first sequence that the source may still need. It is 0 until the server has said where it begins.
+	Next uint64 `json:"next,omitempty"`
+	// Awaited is the sequence of a message that the filter selects, and that was unread when the source looked it up.
+	Awaited uint64 `json:"awaited,omitempty"`
+	// Unchecked says that the stream has removed unread messages, which the filter may have selected.
+	Unchecked bool `json:"unchecked,omitempty"`
 }
 
 // memory keeps a source's progress between its connections. The consumer's copy is older, and the server can lose it
@@ -62,6 +68,13 @@ func (p *progress) begin(from uint64, id int64) {
 	kept := slices.DeleteFunc(slices.Clone(p.Epochs), func(e epoch) bool { return e.From >= from })
 	p.Epochs = append(kept[max(0, len(kept)-maxEpochs+1):], epoch{from, id})
 	p.Newest = mark{min(p.Newest.Sequence, from-1), p.Newest.Time, true}
+	p.forgetNext()
+}
+
+// forgetNext lets the source go on wherever the consumer does.
+func (p *progress) forgetNext() {
+	p.Next = 0
+	p.Awaited = 0
 }
 
 // firstReused returns the first sequence that the stream has used or will use for a second message, or 0 if there is

@@ -36,6 +36,7 @@ type source struct {
 	partition string
 	progress  progress // as of the reset
 	guarantee driver.Guarantee
+	watch     removalWatch
 	batch     int
 	inbox     string
 	messages  chan *nats.Msg
@@ -48,6 +49,10 @@ type source struct {
 	lastTime                int64
 	behind                  bool // the last heartbeat counted more deliveries than have arrived
 	pulled                  bool // a request was made after the last message was handed over
+	skipped                 bool // the server has skipped an expected message
+
+	// unread is the first sequence that the server has neither delivered nor skipped, or 0. memory.mu guards it.
+	unread uint64
 
 	mu      sync.Mutex
 	unacked map[uint64]delivery // by stream sequence
@@ -123,7 +128,7 @@ func (s *source) Receive(ctx context.Context) ([]driver.Received, error) {
 	var out []driver.Received
 	silence := time.NewTimer(replyTimeout)
 	defer silence.Stop()
-	for pulls := s.pulls; s.alive.Err() == nil; {
+	for pulls := s.pulls; s.alive.Err() == nil && !s.skipped; {
 		if err := s.pull(); err != nil {
 			s.fail(err)
 			break
@@ -153,6 +158,9 @@ func (s *source) Receive(ctx context.Context) ([]driver.Received, error) {
 			}
 		}
 	}
+	if len(out) == 0 && s.skipped {
+		return nil, s.endAfterSkip(ctx)
+	}
 	if len(out) == 0 {
 		return nil, s.explain(s.alive.Err())
 	}
@@ -175,6 +183,11 @@ func (s *source) status(m *nats.Msg) error {
 			return errOutOfOrder
 		}
 		s.behind = count != s.deliveries
+		if passed, err := strconv.ParseUint(m.Header.Get("Nats-Last-Stream"), 10, 64); err == nil && !s.behind {
+			s.mu.Lock()
+			defer s.mu.Unlock()
+			s.advance(passed+1, false)
+		}
 	case code == "409" && text == "Message Size Exceeds MaxBytes" && m.Subject == s.pullInbox() &&
 		m.Header.Get("Nats-Pending-Messages") == strconv.Itoa(s.batch):
 		return refused("the stream's next message exceeds the server's max_payload", "raise max_payload")
@@ -218,6 +231,9 @@ func (s *source) deliver(ctx context.Context, out []driver.Received, m *nats.Msg
 		}
 		return out, errOutOfOrder
 	}
+	if !s.advance(sequence, true) {
+		return out, nil
+	}
 	s.last, s.lastTime, s.pulled = sequence, stored, false
 	s.unacked[sequence] = delivery{m.Reply, stored}
 	r := driver.Received{Partition: s.partitionIn(s.progress.epochOf(sequence)), Position: sequence, Tag: sequence}
@@ -231,37 +247,42 @@ func (s *source) deliver(ctx context.Context, out []driver.Received, m *nats.Msg
 // The count of deliveries does not show every such message. Another instance of the connector may reset the consumer,
 // and take exactly as many deliveries as this one has had. That can happen only between two requests: the server serves
 // requests in turn, so an open one gets the first delivery after the reset.
+func (s *source) checkGap(ctx context.Context, sequence uint64) error {
+	found, err := s.firstFrom(ctx, s.last+1)
+	if found != 0 && found < sequence {
+		return errOutOfOrder
+	}
+	return err
+}
+
+// firstFrom returns the first sequence from one on that the stream has for the consumer, or 0.
 //
 // The library's GetMsg is not used, because it may ask a replica that is behind.
-func (s *source) checkGap(ctx context.Context, sequence uint64) error {
+func (s *source) firstFrom(ctx context.Context, sequence uint64) (uint64, error) {
 	request, err := json.Marshal(struct {
 		From   uint64 `json:"seq"`
 		Filter string `json:"next_by_subj"`
-	}{s.last + 1, s.filter()})
+	}{sequence, s.filter()})
 	if err != nil {
-		return err
+		return 0, err
 	}
-	return s.call(ctx, func(ctx context.Context) error {
+	var next struct {
+		Error   *js.APIError `json:"error"`
+		Message struct {
+			Sequence uint64 `json:"seq"`
+		} `json:"message"`
+	}
+	err = s.call(ctx, func(ctx context.Context) error {
 		reply, err := s.nc.RequestWithContext(ctx, s.apiPrefix()+"STREAM.MSG.GET."+s.stream, request)
-		if err != nil {
-			return err
+		if err == nil {
+			err = json.Unmarshal(reply.Data, &next)
 		}
-		var next struct {
-			Error   *js.APIError `json:"error"`
-			Message struct {
-				Sequence uint64 `json:"seq"`
-			} `json:"message"`
-		}
-		switch err := json.Unmarshal(reply.Data, &next); {
-		case err != nil:
-			return err
-		case next.Error == nil && next.Message.Sequence < sequence:
-			return errOutOfOrder
-		case next.Error != nil && next.Error.ErrorCode != js.JSErrCodeMessageNotFound:
+		if err == nil && next.Error != nil && next.Error.ErrorCode != js.JSErrCodeMessageNotFound {
 			return next.Error
 		}
-		return nil
+		return err
 	})
+	return next.Message.Sequence, err
 }
 
 // Acknowledge waits for the server's confirmation of the last message only. The server handles them in order.
@@ -296,6 +317,9 @@ func (s *source) settle(ctx context.Context, m driver.Received, verb string, con
 	if !ok {
 		return fmt.Errorf("sequence %d is not awaiting an acknowledgement", m.Tag)
 	}
+	s.memory.mu.Lock()
+	s.memory.progress.Next = max(s.memory.progress.Next, m.Tag+1)
+	s.memory.mu.Unlock()
 	defer func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
