@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"weida/broker/admin"
 	"weida/broker/client"
 	"weida/broker/internal/dormant"
 	"weida/broker/tests/internal/rig"
@@ -18,19 +19,42 @@ import (
 
 // These tests show that a closed replica survives what an open one does.
 
+// emptyQ settles the one message of q.
+func (c idleCluster) emptyQ() {
+	conn := c.Client()
+	defer conn.Close()
+	k := c.Consumer(conn, "q", client.ConsumerOptions{Limit: 1})
+	defer k.Close()
+	for d := range c.Each(k.Deliveries(c.Ctx)) {
+		c.Check(d.Accept(c.Ctx))
+	}
+	_, err := k.Flush(c.Ctx)
+	c.Check(err)
+}
+
+// A closed log does not open around a damaged header. Without another replica, the node reports that by itself.
+func TestDamagedHeaderOfTheOnlyDormantReplicaIsReported(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		c := newIdleCluster(t, 1)
+		c.emptyQ()
+		c.coldStart()
+		c.wantDormant("q")
+		c.Check(flipLog(t, c.GroupDir(0, "q")))
+		c.AwaitStatus(0, "the notice", func(s admin.ClusterStatus) bool {
+			return !s.Healthy && len(s.Notices) > 0 && s.Notices[0].Object == "queue/q" && s.Notices[0].Reason == "Corrupt"
+		})
+		if _, err := c.Client().Publish(c.Ctx, "q", nil); err == nil {
+			t.Error("the damaged log has taken a message")
+		}
+	})
+}
+
 func TestEmptyDormantQueueServesAfterDamageToASettledMessage(t *testing.T) {
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		c := newIdleCluster(t, 1)
-		conn := c.Client()
-		k := c.Consumer(conn, "q", client.ConsumerOptions{Limit: 1})
-		for d := range c.Each(k.Deliveries(c.Ctx)) {
-			c.Check(d.Accept(c.Ctx))
-		}
-		_, err := k.Flush(c.Ctx)
-		c.Check(err)
-		k.Close()
-		conn.Close()
+		c.emptyQ()
 		c.coldStart()
 		c.wantDormant("q")
 		c.Flip(0, "the first of q")
