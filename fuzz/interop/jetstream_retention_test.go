@@ -92,7 +92,9 @@ func TestJetStreamFilteredSourceStopsOnlyAtItsOwnMessages(t *testing.T) {
 	j, r := newJetStream(t), newRig(t, 1)
 	behind, idle := r.newFlow(j, source), r.newFlow(j.with(jetstream.StreamConfig{MaxMsgs: 5}), source)
 	for _, f := range []*flow{behind, idle} {
-		f.spec.Policy["subject"], f.spec.Policy["consumer"], f.spec.Policy["window"] = j.Key(f.remote), "picky", "2"
+		f.spec.Policy["subject"] = j.Key(f.remote)
+		f.spec.Policy["consumer"] = "picky"
+		f.spec.Policy["window"] = "2"
 		f.create(control.QueueSpec{Limits: control.QueueLimits{Messages: 3}})
 		f.apply()
 		f.feed(numbered(0, 1))
