@@ -18,7 +18,7 @@ import (
 // that. It needs a sequence that is known to be for the source. Without a filter, that is each one. With a filter, it
 // is one that the source has looked up, because the server does not show the subject of a removed message.
 
-// errSkipped ends a connection. The next one finds out whether the message is lost, or another connection has stored it.
+// errSkipped ends a connection. The next one finds out whether the message is lost, or another has stored it.
 var errSkipped = errors.New("the server has skipped a message that the source has not read")
 
 // storedPoll is the time between two checks of whether the messages before a skipped one are stored.
