@@ -159,6 +159,9 @@ func (m *Mover) describe(move *queue.Move, msg *queue.Message, headers wire.Head
 	} else {
 		headers = movedHeaders(m.q.o.Name, msg, headers, &move.Stamp)
 	}
+	if !move.Redrive && move.Stamp.Routed && headers.Get(wire.HeaderExchange) != move.Stamp.Exchange {
+		headers = headers.With(wire.HeaderExchange, "") // its producer wrote it, and the move had no room for its own
+	}
 	if returns {
 		headers = deaths.WithReturn(headers, m.target.Name)
 	}

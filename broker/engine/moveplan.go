@@ -174,6 +174,7 @@ func (p *deadLetterPlanner) add(msg *queue.Message, route *deadLetterRoute, need
 		if plan.target != nil && differs {
 			return false // it begins the next move
 		}
+		plan.stamp.Routed = plan.stamp.Routed || (need.target.hashed && handsOver(&need.target.Spec) && p.m.rules.handsOver)
 		plan.stamp.Restored = restored
 		plan.stamp.Delays = delays
 		plan.stamp.TrustedOrigin = trusted

@@ -17,6 +17,7 @@ type moveRules struct {
 	severalReplies bool // or to several
 	holds          bool // a delayed exchange keeps a dead letter in its own queue
 	owes           bool // the remaining targets of a message may be recorded
+	handsOver      bool // a target may route a message again
 	marksReturns   bool // a dead letter that returns to a queue with a history is marked
 }
 
@@ -28,5 +29,6 @@ func (m *Mover) chooseRules() {
 		drops: version >= feature.UnroutableDrops, replies: version >= feature.DeadReplies,
 		severalReplies: version >= feature.SeveralDeadReplies, marksReturns: version >= feature.MarkedReturns,
 		owes: version >= feature.OwedMessages, holds: version >= feature.DelayQueues,
+		handsOver: version >= feature.HandOver,
 	}
 }

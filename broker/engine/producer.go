@@ -78,6 +78,8 @@ type Producer struct {
 	stream ProducerStream
 	want   wire.Want                   // of messages that name none
 	client interface{ IsAdmin() bool } // may be nil; see SetClient
+	// ofRouter says that a node writes the exchange in the messages' headers.
+	ofRouter bool
 	// identity is the scope of idempotency keys.
 	identity [32]byte
 
@@ -309,6 +311,7 @@ func (p *Producer) describe(c *queue.Command, f *wire.Publish) {
 		c.Group = GroupHash(name)
 	}
 	c.InOrder = f.InOrder
+	c.Routed = p.marksRouted()
 	p.describeRestored(c, f)
 }
 

@@ -27,6 +27,7 @@ type backlog struct {
 	schedule       schedule
 	dead           column     // messages that wait for a move; see packDead
 	trustedOrigins ranges     // see backlog_origins.go
+	routed         ranges     // see backlog_routed.go
 	seen           ranges     // see backlog_seen.go
 	copies         copies     // see copies.go
 	owed           owed       // see owed.go
@@ -40,7 +41,7 @@ func (b *backlog) freeze() backlog {
 		returned: b.returned.freeze(), delays: delays{b.delays.due.freeze(), b.delays.attempts.freeze()},
 		dead: b.dead.freeze(), trustedOrigins: ranges{b.trustedOrigins.freeze()}, priorities: b.priorities.freeze(),
 		seen: ranges{b.seen.freeze()}, copies: b.copies.freeze(), failures: failures{b.failures.freeze()},
-		schedule: b.schedule.freeze(), owed: b.owed.freeze(),
+		schedule: b.schedule.freeze(), owed: b.owed.freeze(), routed: ranges{b.routed.freeze()},
 	}
 }
 
@@ -53,6 +54,9 @@ func (b *backlog) holds(offset uint64) bool {
 func (b *backlog) remove(offset uint64) message {
 	if b.trustedOrigins.len > 0 {
 		b.trustedOrigins.forget(offset, &b.present)
+	}
+	if b.routed.len > 0 {
+		b.routed.forget(offset, &b.present)
 	}
 	if b.seen.len > 0 {
 		b.seen.forget(offset, &b.present)
@@ -72,6 +76,7 @@ func (b *backlog) remove(offset uint64) message {
 // reset replaces the present messages with some that are all under delivery or in a move. open lists them in order.
 func (b *backlog) reset(left messages, open []delivery) {
 	b.trustedOrigins.keep(open)
+	b.routed.keep(open)
 	b.seen.keep(open)
 	b.failures.keep(open)
 	b.schedule.keep(open)

@@ -101,6 +101,8 @@ type Command struct {
 	Tombstone bool
 	// TrustedOrigin, of a publish, says that an admin wrote the headers that name the message's origin.
 	TrustedOrigin bool
+	// Routed, of a publish, says that a node wrote the headers with the message's exchange; see backlog_routed.go.
+	Routed bool
 	// Redeliver, of a Settle that withdraws, marks the later deliveries of the message as redeliveries.
 	Redeliver bool
 	// RaisesLimits, of an Attach or a Lease, gives the queue the limits of cluster version 8 for good.

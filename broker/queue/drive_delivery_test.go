@@ -108,6 +108,7 @@ func drawOptions(t *rapid.T, c Command) Command {
 		c.Large = &Large{Length: c.Length >> c.Codec, Digest: c.Large.Digest}
 	}
 	c.TrustedOrigin = rapid.Bool().Draw(t, "trusted")
+	c.Routed = rapid.Bool().Draw(t, "routed")
 	c.Age = rapid.SampledFrom([]uint64{20, 100, 4990, 1 << 40, 0}).Draw(t, "age")
 	if c.Dead, c.Attempt = 0, 0; c.Delay|c.TTL == 0 && rapid.IntRange(0, 5).Draw(t, "dead") == 5 {
 		c.Dead, c.Attempt = DeadReason(rapid.IntRange(1, 3).Draw(t, "reason")), 2

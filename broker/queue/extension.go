@@ -68,6 +68,8 @@ const (
 
 	tagScheduled extension.Tag = 80 // of a publish: DueWall
 	tagFollows   extension.Tag = 81 // of a publish: SourceDue, and DueWall without Scheduled
+
+	tagRouted extension.Tag = 88 // of a publish
 )
 
 // ClusterVersion returns the lowest cluster version at which the command may be written.
@@ -81,6 +83,8 @@ func (c *Command) ClusterVersion() uint32 {
 // fieldsVersion is ClusterVersion without the added fields of a policy. Its cases are in descending order of version.
 func (c *Command) fieldsVersion() uint32 {
 	switch {
+	case c.Routed || (c.Move != nil && c.Move.Stamp.Routed) || IsRoutedMover(c.Producer):
+		return feature.HandOver
 	case c.Kind == Owe:
 		return feature.OwedMessages
 	case (c.Move != nil && c.Move.Stamp.Due) || isDueMover(c.Producer) || IsRestoredMover(c.Producer):
@@ -240,6 +244,7 @@ func (c *Command) appendExtensions(dst []byte) []byte {
 	if c.SourceDue != 0 || (c.DueWall != 0 && !c.Scheduled) {
 		w.Bytes(tagFollows, varint.Append(nil, c.SourceDue, c.DueWall))
 	}
+	flag(tagRouted, c.Routed)
 	return w.Finish()
 }
 
@@ -370,6 +375,9 @@ func (c *Command) decodeExtensions(d *decoder) {
 			c.DueWall = value.Uint()
 			valid = c.publishes() && c.Dead == 0 && before == 0 && (c.SourceDue == 0) != (c.DueWall == 0) &&
 				(c.DueWall == 0 || !c.Scheduled)
+		case tagRouted:
+			c.Routed = value.Uint() == 1
+			valid = c.Routed && c.publishes()
 		default:
 			return f.Unknown()
 		}
@@ -462,6 +470,7 @@ var snapshotFields = []snapshotField{
 	{90, "spared messages", func(s *State, a addValue) { s.expiries.spared.write(a) }, (*Restorer).spared},
 	{100, "owed messages", func(s *State, a addValue) { s.backlog.owed.targets.write(a) }, (*Restorer).owed},
 	{101, "count of owed messages", func(s *State, a addValue) { s.backlog.owed.writeEnd(a) }, (*Restorer).owedEnd},
+	{102, "routed messages", func(s *State, a addValue) { s.backlog.routed.write(a) }, (*Restorer).routed},
 }
 
 // ClusterVersion returns a cluster version that the commands which produced this state must have reached.
@@ -472,6 +481,8 @@ func (s *State) ClusterVersion() uint32 {
 // fieldsVersion is ClusterVersion without the added fields of the policy. Its cases are in descending order of version.
 func (s *State) fieldsVersion() uint32 {
 	switch {
+	case s.HasRouted() || s.moves.stamp.Routed:
+		return feature.HandOver
 	case len(s.expiries.spared) > 0:
 		return feature.ComputedPolicies
 	case s.backlog.owed.count > 0:

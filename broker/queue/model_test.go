@@ -49,7 +49,7 @@ type modelMessage struct {
 	published, due, expires, deadline uint64
 	dead                              DeadReason
 	moveSeq                           uint64 // 0 unless it is being moved
-	trusted, aged                     bool
+	trusted, routed, aged             bool
 	firstPublished                    int64  // if it is aged
 	poll                              uint64 // the token of the poll that leased it last
 
@@ -253,6 +253,7 @@ func (m *model) publish(c Command) []Effect {
 		body: c.Body, length: uint64(c.Length), large: c.Large, producer: id, seq: c.Seq,
 		headers: c.HeaderBytes, published: m.now, due: m.after(c.Delay), expires: m.after(c.TTL),
 		trusted: c.TrustedOrigin, dead: c.Dead, attempts: c.Attempt, codec: c.Codec, priority: c.Priority,
+		routed: c.Routed,
 	}
 	if c.Scheduled {
 		m.schedule(msg, c)
@@ -533,7 +534,7 @@ func (m *model) peek(from uint64, n int) (list []Message) {
 				Offset: o, Attempt: msg.attempts, Open: msg.sub != "", Ref: msg.body, Large: msg.large,
 				Length: msg.length, Producer: msg.producer, Seq: msg.seq, HeaderBytes: msg.headers, Codec: msg.codec,
 				Dead: msg.dead, Moving: msg.moveSeq != 0, Published: msg.published, Due: msg.due, Expires: msg.expires,
-				TrustedOrigin: msg.trusted, Age: msg.age(),
+				TrustedOrigin: msg.trusted, Age: msg.age(), Routed: msg.routed,
 			})
 			msg.describeSchedule(&list[len(list)-1])
 		}

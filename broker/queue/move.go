@@ -30,8 +30,11 @@ func OverflowMoverID(source uint64) string { return overflowPrefix + strconv.For
 // IsOverflowMover reports whether a producer id is one of OverflowMoverID.
 func IsOverflowMover(id string) bool { return strings.HasPrefix(id, overflowPrefix) }
 
-// restoredPart comes before the uid in the producer id of a move with MoveStamp.Restored.
-const restoredPart = "restored/"
+// These parts come before the uid in the producer id of a move with MoveStamp.Restored or MoveStamp.Routed.
+const restoredPart, routedPart = "restored/", "routed/"
+
+// IsRoutedMover reports whether a producer id is that of a move with MoveStamp.Routed.
+func IsRoutedMover(id string) bool { return IsMover(id) && strings.Contains(id, routedPart) }
 
 // IsRestoredMover reports whether a producer id is that of a move with MoveStamp.Restored.
 func IsRestoredMover(id string) bool { return IsMover(id) && strings.Contains(id, restoredPart) }

@@ -38,8 +38,12 @@ type MoveStamp struct {
 	// Due says that the messages are those of a delayed exchange, and no dead letters. Their producer id vouches for
 	// the headers that name an origin only with TrustedOrigin. Both need cluster version 12.
 	Due, TrustedOrigin bool
-	// Restored, with Due, says that a restore has stored the messages. Their producer id says so too.
+	// Restored says that a worker may have seen the messages: with Due, because a restore has stored them, and in a
+	// hand-over, because they were delivered. Their producer id says so too.
 	Restored bool
+	// Routed says that a node has written the exchange in the messages' headers, and that their target may route them
+	// again. Their producer id says so too. A move of selected messages with this flag is a hand-over.
+	Routed bool
 }
 
 // Producer returns the producer id of a move with this stamp from the queue with a uid.
@@ -48,10 +52,11 @@ func (m *MoveStamp) Producer(source uint64) string {
 	switch {
 	case m.Overflow:
 		return OverflowMoverID(source)
-	case !m.Due:
-		return MoverID(source)
-	case !m.TrustedOrigin:
+	case m.Due && !m.TrustedOrigin:
 		prefix = duePrefix
+	}
+	if m.Routed {
+		prefix += routedPart
 	}
 	if m.Restored {
 		prefix += restoredPart
@@ -65,10 +70,10 @@ func (m *MoveStamp) hasValues() bool {
 }
 
 // flagFields returns the flags in the order of their bits, from the lowest.
-func (m *MoveStamp) flagFields() [10]*bool {
+func (m *MoveStamp) flagFields() [11]*bool {
 	return [...]*bool{
 		&m.Keep, &m.Overflow, &m.DefaultExchange, &m.DefaultExchangeIfAMQP, &m.LargeHeaders, &m.MarksReturns,
-		&m.Delays, &m.Due, &m.TrustedOrigin, &m.Restored,
+		&m.Delays, &m.Due, &m.TrustedOrigin, &m.Restored, &m.Routed,
 	}
 }
 
@@ -94,7 +99,7 @@ func (m *MoveStamp) suits(dead bool) bool {
 	if dead {
 		return !m.MarksReturns && (m.Due || (!m.TrustedOrigin && !m.Restored))
 	}
-	return *m == MoveStamp{MarksReturns: true}
+	return *m == MoveStamp{MarksReturns: true} || *m == MoveStamp{Routed: true, Restored: m.Restored}
 }
 
 // append leaves out the flags.

@@ -138,6 +138,9 @@ func (s *State) enqueue(offset uint64, c *Command, m message) {
 	if c.TrustedOrigin {
 		b.trustedOrigins.add(offset, offset+1)
 	}
+	if c.Routed {
+		b.routed.add(offset, offset+1)
+	}
 	if c.Priority != 0 {
 		b.prioritize(offset, c.Priority)
 	}

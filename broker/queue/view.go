@@ -54,6 +54,8 @@ type Message struct {
 	Moving      bool       // it belongs to the move under way
 	// TrustedOrigin says that a mover or an admin wrote the headers that name its origin, if it has any.
 	TrustedOrigin bool
+	Routed        bool   // it was published with Command.Routed
+	Seen          bool   // an application has seen it in a delivery that used no attempt
 	Age           uint64 // of a restored message: how long before Published it was first published, in milliseconds
 	Error         string // the last one that a handler has reported, or ""
 
@@ -153,6 +155,8 @@ func (s *State) describe(offset uint64, m message) Message {
 		Producer: s.producers.named(m.slot), Published: e.published.of(offset, s.clock.now), Expires: e.of(offset),
 	}
 	msg.TrustedOrigin, msg.Age = b.hasTrustedOrigin(offset, msg.Producer), e.ageAt(offset, msg.Published)
+	msg.Routed = b.routed.len > 0 && b.routed.has(offset)
+	msg.Seen = b.isSeen(offset)
 	msg.Spared = offset < e.spared.end()
 	if offset >= b.cursor {
 		return msg

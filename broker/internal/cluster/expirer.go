@@ -20,7 +20,7 @@ const expiryRetry = 250 * time.Millisecond
 // it only limits the wait for a node that does not answer.
 const holdsPatience = 3 * time.Minute
 
-// An abandoned queue waits up to lastMovesWait for its dead letters to leave, and looks every lastMovesPoll.
+// An abandoned queue waits up to lastMovesWait for its moves, and looks every lastMovesPoll.
 const (
 	lastMovesWait = 3 * time.Second
 	lastMovesPoll = 5 * time.Millisecond
@@ -30,6 +30,7 @@ const (
 // It has a goroutine for each such queue that is unused now.
 type expirer struct {
 	registry *registry.Registry
+	movers   *Movers
 	catchUp  func(context.Context) bool                                         // Manager.CatchUp
 	held     func(context.Context, *control.Queue, time.Duration) time.Duration // Config.Held
 
@@ -90,13 +91,18 @@ func (e *expirer) next(q *engine.Queue) (*engine.LeaderTerm, time.Duration) {
 }
 
 func (e *expirer) run(ctx context.Context, q *engine.Queue, wake <-chan struct{}) {
-	for ctx.Err() == nil {
+	for reported := false; ctx.Err() == nil; {
 		term, left := e.next(q)
 		if term == nil {
 			return
 		}
 		if left == 0 {
-			left = cmp.Or(e.expire(ctx, q), expiryRetry)
+			var err error
+			if left, err = e.handOverAndExpire(ctx, q); err != nil && !reported && ctx.Err() == nil {
+				reported = true
+				q.Log().Warn("an unused queue stays until the other queues of its hashing exchange take its messages",
+					"why", err)
+			}
 		}
 		select {
 		case <-time.After(left):
@@ -106,6 +112,16 @@ func (e *expirer) run(ctx context.Context, q *engine.Queue, wake <-chan struct{}
 		case <-ctx.Done():
 		}
 	}
+}
+
+// handOverAndExpire returns how long to wait before the next attempt. A failed hand-over has read the whole backlog, so
+// the wait then grows with its duration.
+func (e *expirer) handOverAndExpire(ctx context.Context, q *engine.Queue) (time.Duration, error) {
+	began := time.Now()
+	if err := e.movers.handOver(ctx, q); err != nil {
+		return expiryRetry + 4*time.Since(began), err
+	}
+	return cmp.Or(e.expire(ctx, q), expiryRetry), nil
 }
 
 // current returns a queue's record if the queue may end now. The control group must have a leader, because an ended
@@ -160,10 +176,12 @@ func hasEnded(q *engine.Queue, k *control.Queue) (ended bool) {
 // EndAbandoned ends a queue with DeleteOnCancel that this node leads, if its last consumer has left. It reports whether
 // the queue has ended. Its deletion follows.
 func (m *Manager) EndAbandoned(ctx context.Context, q *engine.Queue) (ended bool) {
-	awaitLastMoves(ctx, q)
+	moves, cancel := context.WithTimeout(ctx, lastMovesWait)
+	defer cancel()
+	awaitLastMoves(moves, q)
 	q.EndAbandoned(ctx, func() bool {
 		k, ok := m.expirer.current(ctx, q)
-		return ok && k.Spec.DeleteOnCancel
+		return ok && k.Spec.DeleteOnCancel && m.Movers.handOver(moves, q) == nil
 	})
 	if q.Read(func(s *queue.State) { ended = s.Ended() }); ended {
 		m.expirer.watch(q)
@@ -173,8 +191,6 @@ func (m *Manager) EndAbandoned(ctx context.Context, q *engine.Queue) (ended bool
 
 // awaitLastMoves waits for the dead letters of an abandoned queue to leave, unless their move is in trouble.
 func awaitLastMoves(ctx context.Context, q *engine.Queue) {
-	ctx, cancel := context.WithTimeout(ctx, lastMovesWait)
-	defer cancel()
 	for {
 		var moves bool
 		q.Read(func(s *queue.State) { moves = s.Abandoned() && (s.Moving() != 0 || s.CanMove()) })
@@ -186,6 +202,9 @@ func awaitLastMoves(ctx context.Context, q *engine.Queue) {
 
 // delete deletes a queue that has ended.
 func (e *expirer) delete(ctx context.Context, q *engine.Queue, k *control.Queue) {
+	if e.movers.handOver(ctx, q) != nil { // a message has come just before the end
+		return
+	}
 	counts := q.Counts()
 	messages, deletion := counts.Present(), control.ExpireQueue(k, time.Now().UnixMilli())
 	switch res, err := e.registry.Propose(ctx, control.Command{Mutation: &deletion}); {

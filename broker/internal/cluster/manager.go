@@ -187,8 +187,8 @@ func New(c Config) (_ *Manager, err error) {
 		registry: m.Registry, client: moverClient{options: c.Client},
 		orphans: orphans{m.Registry, m.Queues, m.SharedIdentity()},
 	}
-	m.expirer = &expirer{registry: m.Registry, catchUp: m.CatchUp, held: c.Held}
-	m.owners = newOwners(m.Registry, m.Queues)
+	m.expirer = &expirer{registry: m.Registry, movers: m.Movers, catchUp: m.CatchUp, held: c.Held}
+	m.owners = newOwners(m.Registry, m.Queues, m.Movers)
 	m.Revocations = newRevocations(m.Queues)
 	m.Replicas = &Replicas{
 		self: m.self, dir: c.Dir, store: c.Store, registry: m.Registry, queues: m.Queues, alone: m.Peers == nil,

@@ -164,31 +164,39 @@ func (ms *Movers) Redrive(ctx context.Context, q *engine.Queue, req engine.Redri
 }
 
 func (ms *Movers) tryRedrive(ctx context.Context, q *engine.Queue, req engine.RedriveRequest) engine.RedriveResult {
-	unchanged := engine.RedriveResult{Next: req.Start, End: req.End}
-	results := make(chan engine.RedriveResult, 1)
-	job := func(termCtx context.Context, m *engine.Mover) {
+	res := engine.RedriveResult{Next: req.Start, End: req.End, Code: wire.LedElsewhere}
+	ms.runJob(ctx, q, func(ctx context.Context, m *engine.Mover) {
+		res = m.Redrive(ctx, req)
+		if res.Code != 0 && res.Code != wire.MutationIndeterminate && ctx.Err() != nil {
+			res.Code, res.Detail = wire.LedElsewhere, "" // it was interrupted, and can be asked for again
+		}
+	})
+	return res
+}
+
+// runJob calls job with the queue's Mover, and with a context that also ends with the leader term. It returns false
+// without that call if this node does not lead the queue, or ctx ends first.
+func (ms *Movers) runJob(ctx context.Context, q *engine.Queue, job func(context.Context, *engine.Mover)) bool {
+	done := make(chan struct{})
+	run := func(termCtx context.Context, m *engine.Mover) {
+		defer close(done)
 		both, cancel := context.WithCancel(termCtx)
 		defer cancel()
 		defer context.AfterFunc(ctx, cancel)()
-		res := m.Redrive(both, req)
-		if res.Code != 0 && res.Code != wire.MutationIndeterminate && both.Err() != nil {
-			res.Code, res.Detail = wire.LedElsewhere, "" // it was interrupted, and can be asked for again
-		}
-		results <- res
+		job(both, m)
 	}
 	for {
 		t := ms.taskOf(q)
 		if t == nil {
-			unchanged.Code = wire.LedElsewhere
-			return unchanged
+			return false
 		}
 		select {
-		case t.jobs <- job:
-			return <-results
+		case t.jobs <- run:
+			<-done
+			return true
 		case <-t.done:
 		case <-ctx.Done():
-			unchanged.Code = wire.LedElsewhere
-			return unchanged
+			return false
 		}
 	}
 }

@@ -19,16 +19,21 @@ const ownersRetry = 250 * time.Millisecond
 
 // owners tells the registry which of the auto-delete queues that this node leads are ownerless.
 type owners struct {
-	registry *registry.Registry
-	queues   *Queues
-	added    chan struct{} // has room for one signal
+	registry  *registry.Registry
+	queues    *Queues
+	handOvers *handOvers
+	added     chan struct{} // has room for one signal
 
 	mu      sync.Mutex
 	changed map[uint64]bool // guarded by mu; the uids of the queues to look at
 }
 
-func newOwners(r *registry.Registry, queues *Queues) *owners {
-	return &owners{registry: r, queues: queues, added: make(chan struct{}, 1), changed: make(map[uint64]bool)}
+func newOwners(r *registry.Registry, queues *Queues, movers *Movers) *owners {
+	o := &owners{registry: r, queues: queues, added: make(chan struct{}, 1), changed: make(map[uint64]bool)}
+	o.handOvers = &handOvers{
+		movers: movers, ended: func(uid uint64) { o.add([]uint64{uid}) }, last: make(map[*engine.Queue]handOverRun),
+	}
+	return o
 }
 
 // watch is called when a queue may have lost its owner, or got one. It does not block.
@@ -71,9 +76,11 @@ func (o *owners) review(ctx context.Context) {
 }
 
 func (o *owners) run(ctx context.Context) {
+	defer o.handOvers.running.Wait()
 	for wait.For(ctx, o.added) {
+		o.handOvers.forget()
 		uids := o.take()
-		c := o.compare(uids)
+		c := o.compare(ctx, uids)
 		if len(c.Gone)+len(c.Back) == 0 {
 			continue
 		}
@@ -86,11 +93,12 @@ func (o *owners) run(ctx context.Context) {
 	}
 }
 
-// compare returns what the registry lacks of the queues that this node leads.
-func (o *owners) compare(uids []uint64) (c control.Owners) {
+// compare returns what the registry lacks of the queues that this node leads. It leaves out those that first hand
+// their messages over.
+func (o *owners) compare(ctx context.Context, uids []uint64) (c control.Owners) {
 	for _, uid := range uids {
 		q := o.queues.byGroup(uid)
-		if q == nil || servedTerm(q) == nil {
+		if q == nil || servedTerm(q) == nil || o.handOvers.advance(ctx, q) {
 			continue
 		}
 		ownerless := q.Ownerless()

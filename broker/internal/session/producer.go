@@ -192,6 +192,9 @@ func (p *producer) open(ctx context.Context, open wire.OpenProducer) (*wire.Open
 	if s.key != access.MoverKey { // its producer id says that it wrote an origin
 		p.engine.SetClient(s)
 	}
+	if s.key == access.ExchangeKey {
+		p.engine.SetRouter()
+	}
 	opened := &wire.Opened{
 		Offer: q.Offer(), MessageMax: uint64(q.MessageMax(s.server.o.MessageMax)),
 		InFlight: InFlightMessagesMax, InFlightSize: InFlightBytesMax,

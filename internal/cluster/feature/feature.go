@@ -191,6 +191,8 @@ const (
 	OwedMessages = 12
 	// OwnerlessQueues lets the registry name the auto-delete queues that have lost their last consumer.
 	OwnerlessQueues = 12
+	// HandOver lets such a queue pass the messages that a hash has given it to the queues that have their keys now.
+	HandOver = 12
 )
 
 // Revocations lets the registry record the secrets that were revoked.

@@ -1,0 +1,142 @@
+package engine
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"math"
+	"slices"
+
+	"weida/broker/control"
+	"weida/broker/internal/amqp/properties"
+	"weida/broker/queue"
+	"weida/broker/wire"
+	"weida/internal/cluster/feature"
+	"weida/internal/protocol/routing"
+)
+
+// A hash gives each message to one queue. An auto-delete queue that has lost its last consumer would be deleted with
+// such messages, so it hands them over to the queues that have their keys now. docs/internals/design.md has the rules.
+
+// SetRouter says that the producer stores the copies of this cluster's exchanges.
+func (p *Producer) SetRouter() { p.ofRouter = true }
+
+// marksRouted reports whether the queue records that a node has written the exchange of the producer's messages.
+func (p *Producer) marksRouted() bool {
+	return (p.ofRouter || queue.IsRoutedMover(p.id)) && handsOver(p.q.spec.Load()) &&
+		p.q.proposer.reached(feature.HandOver)
+}
+
+// handsOver reports whether a queue with a spec outlasts its last consumer, and then ends.
+func handsOver(spec *control.QueueSpec) bool { return spec.CanBeOwnerless() && !spec.IsExclusive() }
+
+// MayHandOver reports whether the queue has lost its last consumer, and has messages that an exchange has routed.
+func (q *Queue) MayHandOver() bool {
+	return read(q, func(s *queue.State) bool { return s.Ownerless() && s.HasRouted() })
+}
+
+// handOverGroup is consecutive messages of one target. A worker may have seen all of them, or none.
+type handOverGroup struct {
+	redriveGroup
+	seen bool
+}
+
+// HandOver moves the messages that a hash has given to this queue to its successors, while MayHandOver holds. It returns
+// nil if it has left none that has a successor. A target that fails holds up no other.
+func (m *Mover) HandOver(ctx context.Context) error {
+	if f := m.handOver(ctx); f != nil {
+		m.closeStream()
+		return errors.New(f.text)
+	}
+	return nil
+}
+
+func (m *Mover) handOver(ctx context.Context) (first *moveFailure) {
+	m.chooseRules()
+	failed := make(map[uint64]bool) // their later messages stay too, so that each key keeps its order
+	for from, more := uint64(0), true; more && m.q.MayHandOver(); {
+		var page []queue.Message
+		page, from, more = m.q.Peek(from, queue.MoveMax)
+		for _, g := range m.groupBySuccessor(page) {
+			if f := m.finish(ctx); f != nil && !f.takenBack {
+				return f
+			}
+			if failed[g.target.Metadata.UID] {
+				continue
+			}
+			if f := m.handOverGroup(ctx, g); f != nil {
+				failed[g.target.Metadata.UID] = true
+				first = cmp.Or(first, f)
+			}
+		}
+	}
+	return cmp.Or(first, m.finish(ctx))
+}
+
+// groupBySuccessor returns the groups of those messages that have a successor. Those of one target are in order.
+func (m *Mover) groupBySuccessor(page []queue.Message) (groups []*handOverGroup) {
+	last := make(map[uint64]*handOverGroup)
+	for i := range page {
+		msg := &page[i]
+		target, found := m.successorOf(msg)
+		if !found {
+			continue
+		}
+		seen := msg.Attempt > 0 || msg.Seen || queue.IsRestoredMover(msg.Producer)
+		g := last[target.Metadata.UID]
+		if g == nil || g.seen != seen {
+			g = &handOverGroup{redriveGroup{target: target, allowDrops: true}, seen}
+			last[target.Metadata.UID] = g
+			groups = append(groups, g)
+		}
+		g.messages = append(g.messages, msg)
+	}
+	return groups
+}
+
+// successorOf returns the queue that gets a message. A message that is damaged, or too large for that queue, has none.
+func (m *Mover) successorOf(msg *queue.Message) (target control.Queue, found bool) {
+	if !msg.Routed || msg.Open || msg.Dead != 0 {
+		return target, false
+	}
+	headers, err := m.source.headersOf(msg)
+	if err != nil {
+		return target, false
+	}
+	keys, table := routingOf(headers), &properties.Table{Headers: headers}
+	readable := routing.Message{
+		Key: keys.key, FurtherKeys: routing.SplitKeys(keys.further), Header: table.Lookup, HeaderType: table.Type,
+	}
+	m.port.Registry(func(s *control.State) {
+		routes := control.RoutesOf(s)
+		exchange, _ := routes.Exchange(headers.Get(wire.HeaderExchange))
+		if to, ok := routes.Successor(exchange, uint64(m.q.ID()), readable); ok {
+			target, found = s.QueueOf(to.UID)
+		}
+	})
+	return target, found && m.source.exceededLimit(msg, &target) == ""
+}
+
+// handOverGroup moves as many of a group's messages as the target has room for. It fails unless those are all.
+func (m *Mover) handOverGroup(ctx context.Context, g *handOverGroup) *moveFailure {
+	req := &queue.MoveRequest{Target: g.target.Metadata.UID, Stamp: queue.MoveStamp{Routed: true, Restored: g.seen}}
+	if f := m.open(ctx, m.producerOn(&g.target, &req.Stamp)); f != nil {
+		return f
+	}
+	offsets, noRoom := m.fitting(ctx, &g.redriveGroup)
+	if len(offsets) == 0 {
+		return noRoom
+	}
+	// No offset is reused within a leader's term.
+	x := &queue.Selection{Offsets: offsets, Term: math.MaxUint64, Groups: []uint64{0}, SkipGone: true, SkipHeld: true}
+	if _, f := m.begin(ctx, req, x); f != nil {
+		return f
+	}
+	if f := cmp.Or(m.finish(ctx), noRoom); f != nil {
+		return f
+	}
+	if slices.ContainsFunc(offsets, m.source.holds) { // the move was given up, or has not begun
+		return failure(wire.NotReady, "the queue %q has not taken its messages yet", g.target.Metadata.Name)
+	}
+	return nil
+}
