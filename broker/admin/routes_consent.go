@@ -128,7 +128,8 @@ func (o *observer) admitTransfer(c *httpapi.Call, source, target string, allowDr
 		from, _ = state.Queue(source)
 		to, _ = state.Queue(target)
 	})
-	v, err := o.judge(c, harm.Change{Transfer: &harm.Transfer{Target: &to, Source: from.Spec.Durability}})
+	transfer := &harm.Transfer{Target: &to, Source: from.Spec.Durability, Replicas: from.Spec.Replicas}
+	v, err := o.judge(c, harm.Change{Transfer: transfer})
 	if allowDrops {
 		v.Harms = nil
 	}

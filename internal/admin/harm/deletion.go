@@ -164,6 +164,7 @@ func (r *removal) afterUnbind(name string) {
 		r.deleteDelayed(name)
 		r.deleteExchange(&e)
 	case e.Spec.AlternateExchange == "":
+		r.strandDelayed(name)
 		for _, s := range r.sendersTo(name) {
 			if r.Sees(s.End) {
 				r.warn("%s", s.loses("the last binding of "))

@@ -4,6 +4,7 @@ package harm
 
 import (
 	"fmt"
+	"sync"
 
 	"weida/broker/control"
 	"weida/internal/admin/status"
@@ -29,6 +30,8 @@ type Facts struct {
 	Live func(*control.Queue) *status.Live
 	// Sees reports whether the user may learn the name of a queue or an exchange.
 	Sees func(routing.End) bool
+
+	sources func() map[string][]control.Queue // sourcesByExchange, computed once
 }
 
 // Verdict is what a change costs.
@@ -47,6 +50,7 @@ func (v Verdict) Sentences() (all []string) {
 
 // Judge returns what a change would cost. It changes nothing.
 func Judge(c Change, f Facts) Verdict {
+	f.sources = sync.OnceValue(func() map[string][]control.Queue { return sourcesByExchange(f.State) })
 	j := &judge{Facts: f}
 	switch {
 	case c.Mutation != nil:
@@ -83,6 +87,9 @@ func (j *judge) mutation(m *control.Mutation, dependents Fate) {
 			newRemoval(j).deleteQueue(&q, m.Drain)
 		} else if exists && m.Verb == control.Apply {
 			j.queue(&q, m.Queue.WithDefaults())
+		} else if m.Verb != control.Delete && m.Queue != nil && !exists {
+			q.Metadata.Name = m.Name
+			j.arrivals(&q, &m.Queue.Delivery)
 		}
 	case control.KindExchange:
 		e, exists := j.State.Exchange(m.Name)

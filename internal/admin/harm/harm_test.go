@@ -127,8 +127,48 @@ func TestTransfersAndReturns(t *testing.T) {
 	wantHarms(t, into(control.QueueSpec{Delivery: deletes}), "maxAttempts")
 	wantHarms(t, into(control.QueueSpec{Delivery: keeps}))
 	wantHarms(t, into(control.QueueSpec{Durability: control.Written}), "power cut")
+	weaker := &Transfer{Target: &control.Queue{Spec: control.QueueSpec{Replicas: 1}}, Replicas: 3}
+	wantHarms(t, Judge(Change{Transfer: weaker}, Facts{}), "from 3 to 1")
 	back := func(r Return) Verdict { return Judge(Change{Return: &r}, Facts{}) }
 	wantHarms(t, back(Return{Policy: deletes, Count: 2, UsesAttempt: true}), "up to 2 messages")
 	wantHarms(t, back(Return{Policy: deletes, Count: 2}))
 	wantHarms(t, back(Return{Policy: keeps, Count: 2, UsesAttempt: true}))
+}
+
+func TestLimitsHarmMessagesThatWaitElsewhere(t *testing.T) {
+	for name, route := range map[string]string{
+		"queue": `"deadLetterQueue":"d"`, "exchange": `"deadLetterExchange":"front"`,
+		"default exchange": `"deadLetterExchange":"amq.default","deadLetterRoutingKey":"d"`,
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := newTestCluster(t)
+			c.live = &status.Live{Dead: 15}
+			limit := func(fields string) Verdict { return c.judge(c.mutation(control.KindQueue, "d", delivery(fields))) }
+			c.apply(control.KindQueue, "source", delivery(route))
+			if name != "exchange" {
+				wantHarms(t, limit(`"maxLength":5`), "up to 15 messages")
+			}
+			c.apply(control.KindQueue, "d", `{}`)
+			c.apply(control.KindExchange, "front", `{"alternateExchange":"back"}`)
+			c.apply(control.KindExchange, "back", `{}`)
+			c.bind("back", "", control.Binding{Queue: "d"})
+			wantHarms(t, limit(`"maxLength":5`), "up to 15 messages")
+			wantHarms(t, limit(`"maxLength":30`))
+			wantHarms(t, limit(`"maxLength":5,"rejectPublish":true`))
+		})
+	}
+}
+
+func TestDelayedMessagesNeedTheirRoute(t *testing.T) {
+	c := newTestCluster(t)
+	c.live = &status.Live{Delayed: 20}
+	c.apply(control.KindExchange, "later", `{"delayed":true}`)
+	c.apply(control.KindQueue, routing.DelayQueue("later"), `{"delays":true,"delivery":{"deadLetterExchange":"later"}}`)
+	c.apply(control.KindQueue, "q", `{}`)
+	c.bind("later", "", control.Binding{Queue: "q", Key: "a"}, control.Binding{Queue: "q", Key: "b"})
+	wantHarms(t, c.judge(c.mutation(control.KindQueue, "q", delivery(`"maxLength":25`))), "up to 20 messages")
+	unbind := &control.Bind{Exchange: "later", Bindings: []control.Binding{{Queue: "q", Key: "a"}}}
+	wantHarms(t, Judge(Change{Unbind: unbind}, c.facts()))
+	unbind.Bindings = append(unbind.Bindings, control.Binding{Queue: "q", Key: "b"})
+	wantHarms(t, Judge(Change{Unbind: unbind}, c.facts()), "drops the 20 messages")
 }

@@ -13,6 +13,8 @@ type Transfer struct {
 	Target *control.Queue
 	// Source is the durability that the messages have so far.
 	Source control.Durability
+	// Replicas is the number of their copies so far, or 0 if they stay in their source too.
+	Replicas int
 }
 
 func (j *judge) transfer(t *Transfer) {
@@ -21,6 +23,9 @@ func (j *judge) transfer(t *Transfer) {
 	}
 	if t.Source != control.Written && t.Target.Spec.Durability == control.Written {
 		j.harm(status.HarmCopies, capacity.WrittenNote)
+	}
+	if t.Target.Spec.Replicas < t.Replicas {
+		j.harm(status.HarmCopies, "the replicas of these messages go from %d to %d", t.Replicas, t.Target.Spec.Replicas)
 	}
 }
 

@@ -26,7 +26,9 @@ func (j *judge) queue(q *control.Queue, after control.QueueSpec) {
 	c.history()
 	c.ttl()
 	c.length()
+	j.arrivals(q, &after.Delivery)
 	c.attempts()
+	c.ackTimeout()
 	c.deadLetters()
 	c.lifetime()
 }
@@ -167,6 +169,18 @@ func (c queueChange) attempts() {
 		c.harm(status.HarmMessages, text, limit, c.verb(), c.some())
 	} else {
 		c.warn(text, limit, c.verb(), c.some())
+	}
+}
+
+// ackTimeout judges a first ack timeout, which also holds for the open deliveries. A changed one leaves their deadlines.
+func (c queueChange) ackTimeout() {
+	now := &c.after.Delivery
+	if c.before.Delivery.AckTimeout != 0 || now.AckTimeout == 0 || now.MaxAttempts == 0 {
+		return
+	}
+	if live := c.live(); live == nil || live.Unsettled > 0 {
+		c.harm(status.HarmMessages, "an ackTimeout of %v may %s the messages that consumers hold: each one that has no "+
+			"attempt left then", time.Duration(now.AckTimeout), c.verb())
 	}
 }
 
