@@ -28,6 +28,7 @@ func (s purgeRoutes) routes() []httpapi.Route {
 			paramDryRun,
 			{Name: "history", Doc: "1 cuts the history, and leaves the backlog as it is"},
 			{Name: "before", Doc: "with history: cut only the messages below this offset"},
+			{Name: "uid", Doc: "refuse the purge unless the queue has this uid"},
 		},
 	})}
 }
@@ -38,7 +39,8 @@ func (s purgeRoutes) purge(c *httpapi.Call) (a status.PurgeResponse, err error) 
 	dry, dryErr := c.Flag("dryRun")
 	history, historyErr := c.Flag("history")
 	before, beforeErr := c.Number("before", wire.InstanceMax, 0, wire.InstanceMax)
-	if err := cmp.Or(dryErr, historyErr, beforeErr); err != nil {
+	seen, uidErr := c.Number("uid", 0, 1, wire.InstanceMax)
+	if err := cmp.Or(dryErr, historyErr, beforeErr, uidErr); err != nil {
 		return a, err
 	}
 	if c.Given("before") && !history {
@@ -48,8 +50,11 @@ func (s purgeRoutes) purge(c *httpapi.Call) (a status.PurgeResponse, err error) 
 		return a, err
 	}
 	defer s.changes.end(c)
-	if _, err := s.queueUID(c); err != nil {
+	if uid, err := s.queueUID(c); err != nil {
 		return a, err
+	} else if seen != 0 && seen != uid {
+		return a, httpapi.Refuse(http.StatusConflict, wire.MessageUnavailable,
+			"the queue was deleted and created again, so it has other messages than you saw")
 	}
 	if err := s.checkBefore(c, before); err != nil {
 		return a, err

@@ -3237,6 +3237,11 @@ paths:
         description: "with history: cut only the messages below this offset"
         schema:
           type: string
+      - name: uid
+        in: query
+        description: refuse the purge unless the queue has this uid
+        schema:
+          type: string
       - name: X-Weida
         in: header
         required: true

@@ -101,6 +101,7 @@ func (c *console) checkEditQueue() {
 	c.open(action("edit"), "Edit queue")
 	c.set("spec.delivery.deadLetterQueue", "", "spec.delivery.ttl", "1s")
 	c.submit("Not saved yet.", "The end of its dead-letter route")
+	c.assert(`document.activeElement.id === "dialog-note"`) // a second Enter does not consent
 	c.do(chromedp.KeyEvent("\x1b"))
 	c.await(`!` + element("#dialog"))
 	c.checkSpec(orders, spec)
@@ -259,6 +260,25 @@ func (c *console) checkDeleteQueue() {
 	if q := c.Queue(failed); q.Status.Phase != control.Ready {
 		c.T.Errorf("the new queue is %+v", q)
 	}
+
+	// Nor is it purged.
+	c.visitQueue(failed)
+	c.open(action("purge"), "Purge "+failed)
+	c.Change(control.Mutation{Verb: control.Delete, Kind: control.KindQueue, Name: failed})
+	c.AwaitGone(failed)
+	c.MakeQueue(failed, control.QueueSpec{Placement: onN1})
+	c.submit("Refused.", "deleted and created again")
+	c.press("#dialog-cancel")
+
+	// The consent to the loss of a binding does not cover a message that arrives later.
+	c.MakeExchange("late", control.ExchangeFanout, control.Binding{Queue: failed})
+	c.visit("#/")
+	c.visitQueue(failed)
+	c.open(action("delete"), "Delete "+failed, "removes 1 binding")
+	c.publish(failed, "importer", client.Message{Bytes: []byte("late")})
+	c.submit("Not done yet.", "It has 1 message")
+	c.press("#dialog-cancel")
+	c.Change(control.Mutation{Verb: control.Delete, Kind: control.KindExchange, Name: "late"})
 }
 
 // checkDataLoss ends the node that has a queue's only replica, and recovers the queue.

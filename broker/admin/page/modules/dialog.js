@@ -41,6 +41,12 @@ export function onChangeMade(action) {
   changeMade = action;
 }
 
+/**
+ * withoutCounts removes those numbers from the text of a harm that change all the time in a busy queue.
+ * @param {string} text
+ */
+export const withoutCounts = (text) => text.replace(/\d+ messages?|of \d+ that/g, "");
+
 export const closeDialog = () => shown?.close();
 
 /** @param {DialogOptions} options */
@@ -52,15 +58,17 @@ export function openDialog(options) {
 
 export class Dialog {
   #element = /** @type {HTMLDialogElement} */ (el("dialog", { id: "dialog", "aria-labelledby": "dialog-title" }));
-  #note = el("div", { id: "dialog-note", role: "alert" });
+  #note = el("div", { id: "dialog-note", role: "alert", tabindex: -1 });
   /** @type {HTMLElement[]} */
   #buttons = [];
   #busy = false;
   #consents = false;
+  /** @type {string[]} the harms that the user has seen */
+  #seen = [];
 
   /** @param {DialogOptions} options */
   constructor({ title, content, submit, action, destroys, other, losses = [] }) {
-    this.#consents = losses.length > 0;
+    this.#seen = losses;
     const cancel = el("button", { id: "dialog-cancel", type: "button" }, submit ? "Cancel" : "Close");
     onPress(cancel, () => this.close());
     if (other) {
@@ -77,7 +85,7 @@ export class Dialog {
       event.preventDefault();
       if (action) this.#run(action);
     });
-    form.addEventListener("input", () => this.#consents = losses.length > 0); // another value is another change
+    form.addEventListener("input", () => this.#seen = losses); // another value is another change
     // The browser would give the focus to the content, and not to its first field, if the content scrolls.
     const focused = destroys ? cancel : form.querySelector("input, select, textarea");
     focused?.setAttribute("autofocus", "");
@@ -110,6 +118,33 @@ export class Dialog {
     render(this.#note, content);
   }
 
+  /**
+   * ask shows what the next press of the main button consents to. The note takes the focus, so that a key which is
+   * held or pressed twice gives no consent.
+   * @param {Child} content
+   */
+  ask(content) {
+    this.note(content);
+    this.#note.focus();
+  }
+
+  /**
+   * #attempt runs an action without consent. It runs it again with consent if the node names only harms that the user
+   * has seen.
+   * @param {Action} action
+   */
+  async #attempt(action) {
+    this.#consents = false;
+    try {
+      return await action(this);
+    } catch (error) {
+      const seen = this.#seen.map(withoutCounts), harms = error instanceof Refusal && error.body.harms;
+      if (!harms || !harms.every(({ text }) => seen.includes(withoutCounts(text)))) throw error;
+      this.#consents = true;
+      return action(this);
+    }
+  }
+
   /** @param {Action} action */
   async #run(action) {
     if (this.#busy) return;
@@ -117,7 +152,7 @@ export class Dialog {
     this.note(null);
     for (const input of this.#element.querySelectorAll("[aria-invalid]")) input.ariaInvalid = null;
     try {
-      const success = await action(this);
+      const success = await this.#attempt(action);
       if (success) {
         this.close();
         announce(el("p.notice.good", success));
@@ -142,8 +177,8 @@ export class Dialog {
       return;
     }
     if (error instanceof Refusal && error.body.harms) {
-      this.#consents = true;
-      this.note(el("div.notice.warn", el("b", "Not done yet."),
+      this.#seen = error.body.harms.map(({ text }) => text);
+      this.ask(el("div.notice.warn", el("b", "Not done yet."),
         el("ul", error.body.harms.map(({ text }) => el("li", sentence(text)))), "Press the button again to confirm."));
       return;
     }

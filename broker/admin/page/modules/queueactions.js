@@ -16,7 +16,7 @@ const messages = (n) => format.counted(n, "message");
  * @param {Queue} queue
  * @param {() => void} ended is called when messages may be gone
  */
-export function purgeQueue({ metadata: { name }, live }, ended) {
+export function purgeQueue({ metadata: { name, uid }, live }, ended) {
   openDialog({
     title: `Purge ${name}?`,
     content: [
@@ -28,7 +28,7 @@ export function purgeQueue({ metadata: { name }, live }, ended) {
     destroys: true,
     async action() {
       /** @type {{purged: number, left: number}} */
-      const { purged, left } = await request("POST", queuePath(name, "purge")).finally(ended);
+      const { purged, left } = await request("POST", queuePath(name, "purge"), { query: { uid } }).finally(ended);
       return [`Purged ${messages(purged)} from ${name}.`, left > 0 && ` ${messages(left)} in delivery stayed.`];
     },
   });

@@ -1,7 +1,7 @@
 // A form for the spec of a resource. It writes only the fields that the user has changed, so all others keep their
 // values, even those that this page does not know.
 
-import { FieldError, openDialog } from "./dialog.js";
+import { FieldError, openDialog, withoutCounts } from "./dialog.js";
 import { el } from "./dom.js";
 import { stringify } from "./json.js";
 import { sentence } from "./parts.js";
@@ -178,17 +178,17 @@ export function openEditor({ target, form, content, risks = () => [], finish = (
       const spec = finish(form.edited());
       const harms = await target.harmsOf(spec);
       const found = [...harms, ...risks(target.resource.spec, spec).filter((risk) => risk !== false)];
-      const withoutCounts = found.join().replace(/\d+ messages?|of \d+ that/g, ""); // those change in a busy queue
-      if (found.length > 0 && stringify(spec) + withoutCounts !== accepted) {
-        accepted = stringify(spec) + withoutCounts;
-        return dialog.note(warning("Not saved yet.", found.map(sentence), "Press Save again to confirm."));
+      const asked = stringify(spec) + withoutCounts(found.join());
+      if (found.length > 0 && asked !== accepted) {
+        accepted = asked;
+        return dialog.ask(warning("Not saved yet.", found.map(sentence), "Press Save again to confirm."));
       }
       try {
         const { changed, warnings = [] } = await target.apply(spec, harms.length > 0 ? { yes: 1 } : dialog.consent);
         return [changed ? `Saved ${name}.` : `${name} is unchanged.`, warnings.map((text) => el("small", text))];
       } catch (error) {
         if (!(error instanceof SpecChanged) || !dialog.isOpen) throw error;
-        return dialog.note(warning(error.message, form.rebase(target.resource.spec),
+        return dialog.ask(warning(error.message, form.rebase(target.resource.spec),
           "The form now has both changes. Press Save again to apply yours."));
       }
     },
