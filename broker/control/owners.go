@@ -13,8 +13,18 @@ type Owners struct {
 	Gone, Back []uint64 // the uids of queues
 }
 
-// CanBeOwnerless reports whether a queue with this spec stops being a route when it loses its last consumer.
-func (s QueueSpec) CanBeOwnerless() bool { return s.Lifetime.AutoDelete && s.Lifetime.Expires == 0 }
+// CollectsResults reports whether an auto-delete queue states an expiry of its own, and has no binding. Celery collects
+// results in such a queue, and cancels its consumer after each. The queue must stay, and stay a route, meanwhile.
+func (s *State) CollectsResults(q *Queue) bool {
+	if q.Spec.Lifetime.Expires == 0 {
+		return false
+	}
+	for range s.exchanges.routes.To(q.Metadata.UID, "", "") {
+		return false
+	}
+	record := q.Spec.PolicyRecord()
+	return !record.Definition.has(keyExpires) || record.Own.has(argumentPrefix+keyExpires)
+}
 
 // setOwners applies an Owners. It changes no resource.
 func (s *State) setOwners(c *Owners) Result {

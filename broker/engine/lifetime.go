@@ -37,15 +37,16 @@ func (q *Queue) graceLifetime() {
 	}
 }
 
-// announceUnused tells the node when the end of the queue's lifetime has got another time, or its owner has gone
-// or come.
+// announceUnused tells the node when the end of the queue's lifetime has got another time, its owner has gone
+// or come, or it may have messages to hand over.
 func (m *Machine) announceUnused() {
 	var at uint64
 	if m.leading {
 		at, _ = m.q.state.KeptUntil()
 	}
 	ownerless := m.leading && m.q.isOwnerless(m.q.state)
-	if ((at != m.unusedUntil && at != 0) || ownerless != m.ownerless) && m.q.o.Unused != nil {
+	changed := (at != m.unusedUntil && at != 0) || ownerless != m.ownerless
+	if (changed || (ownerless && mayHandOver(m.q.state))) && m.q.o.Unused != nil {
 		m.q.o.Unused(m.q)
 	}
 	m.unusedUntil = at

@@ -28,12 +28,12 @@ func (p *Producer) marksRouted() bool {
 }
 
 // handsOver reports whether a queue with a spec outlasts its last consumer, and then ends.
-func handsOver(spec *control.QueueSpec) bool { return spec.CanBeOwnerless() && !spec.IsExclusive() }
+func handsOver(spec *control.QueueSpec) bool { return spec.Lifetime.AutoDelete && !spec.IsExclusive() }
 
-// MayHandOver reports whether the queue has lost its last consumer, and has messages that an exchange has routed.
-func (q *Queue) MayHandOver() bool {
-	return read(q, func(s *queue.State) bool { return s.Ownerless() && s.HasRouted() })
-}
+// MayHandOver reports whether the queue has lost its last consumer, and has messages that may be routed again.
+func (q *Queue) MayHandOver() bool { return read(q, mayHandOver) }
+
+func mayHandOver(s *queue.State) bool { return s.HasRouted() && s.Ownerless() }
 
 // handOverGroup is consecutive messages of one target. A worker may have seen all of them, or none.
 type handOverGroup struct {
@@ -57,10 +57,8 @@ func (m *Mover) handOver(ctx context.Context) (first *moveFailure) {
 	for from, more := uint64(0), true; more && m.q.MayHandOver(); {
 		var page []queue.Message
 		page, from, more = m.q.Peek(from, queue.MoveMax)
-		for _, g := range m.groupBySuccessor(page) {
-			if f := m.finish(ctx); f != nil && !f.takenBack {
-				return f
-			}
+		groups, staying := m.groupBySuccessor(page)
+		for _, g := range groups {
 			if failed[g.target.Metadata.UID] {
 				continue
 			}
@@ -69,17 +67,29 @@ func (m *Mover) handOver(ctx context.Context) (first *moveFailure) {
 				first = cmp.Or(first, f)
 			}
 		}
+		// These may have reached an alternate exchange too, and a later successor would get them behind newer ones.
+		if len(staying) > 0 {
+			forget := queue.Command{Kind: queue.ForgetRouted, Move: &queue.MoveRequest{Offsets: staying}}
+			if _, f := m.commit(ctx, forget); f != nil {
+				return f
+			}
+		}
 	}
-	return cmp.Or(first, m.finish(ctx))
+	return first
 }
 
-// groupBySuccessor returns the groups of those messages that have a successor. Those of one target are in order.
-func (m *Mover) groupBySuccessor(page []queue.Message) (groups []*handOverGroup) {
+// groupBySuccessor returns the groups of the messages that have a successor, and the offsets of those that have none.
+// The groups of one target are in order.
+func (m *Mover) groupBySuccessor(page []queue.Message) (groups []*handOverGroup, staying []uint64) {
 	last := make(map[uint64]*handOverGroup)
 	for i := range page {
 		msg := &page[i]
+		if !msg.Routed || msg.Open || msg.Dead != 0 {
+			continue
+		}
 		target, found := m.successorOf(msg)
 		if !found {
+			staying = append(staying, msg.Offset)
 			continue
 		}
 		seen := msg.Attempt > 0 || msg.Seen || queue.IsRestoredMover(msg.Producer)
@@ -91,14 +101,11 @@ func (m *Mover) groupBySuccessor(page []queue.Message) (groups []*handOverGroup)
 		}
 		g.messages = append(g.messages, msg)
 	}
-	return groups
+	return groups, staying
 }
 
 // successorOf returns the queue that gets a message. A message that is damaged, or too large for that queue, has none.
 func (m *Mover) successorOf(msg *queue.Message) (target control.Queue, found bool) {
-	if !msg.Routed || msg.Open || msg.Dead != 0 {
-		return target, false
-	}
 	headers, err := m.source.headersOf(msg)
 	if err != nil {
 		return target, false
@@ -120,6 +127,9 @@ func (m *Mover) successorOf(msg *queue.Message) (target control.Queue, found boo
 // handOverGroup moves as many of a group's messages as the target has room for. It fails unless those are all.
 func (m *Mover) handOverGroup(ctx context.Context, g *handOverGroup) *moveFailure {
 	req := &queue.MoveRequest{Target: g.target.Metadata.UID, Stamp: queue.MoveStamp{Routed: true, Restored: g.seen}}
+	if f := m.finish(ctx); f != nil && !f.takenBack { // an earlier move
+		return f
+	}
 	if f := m.open(ctx, m.producerOn(&g.target, &req.Stamp)); f != nil {
 		return f
 	}

@@ -53,9 +53,8 @@ type Options struct {
 	Observe func(e wire.Evidence, latency time.Duration, messages int)
 	// MoveDue, unless it is nil, is called on the shard while this node leads and Queue.MoveDue holds. It must not block.
 	MoveDue func(*Queue)
-	// Unused, unless it is nil, is called on the shard while this node leads, when Queue.UntilUnused has a new time or
-	// Queue.Ownerless has changed. It
-	// must not block.
+	// Unused, unless it is nil, is called on the shard while this node leads, when Queue.UntilUnused has a new time,
+	// Queue.Ownerless has changed, or Queue.MayHandOver holds. It must not block.
 	Unused func(*Queue)
 	// Lost, unless it is nil, is called on the shard when this node learns of a data-loss event. It must not block.
 	Lost func()

@@ -67,9 +67,10 @@ const (
 
 	DetachSparing // Detach whose open deliveries return as those of a CloseConsumer
 
-	// The command below needs cluster version 12.
+	// The commands below need cluster version 12.
 
-	Owe // fixes CopiedTo as the remaining targets of the dead messages at Move.Offsets; see owed.go
+	Owe          // fixes CopiedTo as the remaining targets of the dead messages at Move.Offsets; see owed.go
+	ForgetRouted // says that the messages at Move.Offsets are not to be routed again; see backlog_routed.go
 )
 
 // Verb is how a delivery is settled.
@@ -213,7 +214,7 @@ type Command struct {
 	Assumed uint64
 
 	Policy *Policy      // of SetPolicy; nil is the zero policy
-	Move   *MoveRequest // of BeginMove, EndDead, ForgetTarget and Owe
+	Move   *MoveRequest // of BeginMove, EndDead, ForgetTarget, Owe and ForgetRouted
 
 	// Token is a number that the client drew at random, or 0. With it, an Attach resumes the subscription that an Attach
 	// with the same token and identity began. Of Lease, WithdrawPoll and SettleLease, it names the poll.

@@ -61,7 +61,7 @@ func (c *Command) Append(dst []byte) []byte {
 	case SettleLease:
 		dst = varint.Append(append(dst, c.Identity[:]...), c.Session, c.Offset, c.Attempt, c.Term, c.Delay)
 		dst = append(dst, byte(c.Verb))
-	case BeginMove, EndDead, ForgetTarget, Owe:
+	case BeginMove, EndDead, ForgetTarget, Owe, ForgetRouted:
 		dst = varint.Append(dst, c.Session, c.Seq, c.Move.Target, uint64(len(c.Move.Offsets)))
 		last := uint64(0)
 		for _, offset := range c.Move.Offsets {
@@ -147,7 +147,7 @@ func Decode(b []byte) (c Command, err error) {
 		if c.Verb = Verb(d.Byte()); c.Verb < Accept || c.Verb > Withdraw {
 			d.Fail("an undefined verb")
 		}
-	case BeginMove, EndDead, ForgetTarget, Owe:
+	case BeginMove, EndDead, ForgetTarget, Owe, ForgetRouted:
 		c.Session, c.Seq, c.Move = d.Uint(), d.Uint(), &MoveRequest{Target: d.Uint()}
 		last := uint64(0)
 		for n := d.Uint(); n > 0 && d.Err == nil; n-- {

@@ -83,7 +83,7 @@ func (c *Command) ClusterVersion() uint32 {
 // fieldsVersion is ClusterVersion without the added fields of a policy. Its cases are in descending order of version.
 func (c *Command) fieldsVersion() uint32 {
 	switch {
-	case c.Routed || (c.Move != nil && c.Move.Stamp.Routed) || IsRoutedMover(c.Producer):
+	case c.Kind == ForgetRouted || c.Routed || (c.Move != nil && c.Move.Stamp.Routed) || IsRoutedMover(c.Producer):
 		return feature.HandOver
 	case c.Kind == Owe:
 		return feature.OwedMessages

@@ -75,6 +75,15 @@ func (s *State) KeptUntil() (ms uint64, ok bool) {
 	return s.UnusedUntil()
 }
 
+// RedeclaredUntil returns when an auto-delete queue with an expiry ends if it counts as a new one in the same way. It
+// returns 0 unless a client has declared the queue since its last consumer.
+func (s *State) RedeclaredUntil() (ms uint64) {
+	if !s.lifetime.redeclared || s.lifetime.ended {
+		return 0
+	}
+	return s.lifetime.unusedSince + min(s.policy.Expires, durationMax)
+}
+
 // Abandoned reports whether an auto-delete queue has had a consumer, and now has only cancelled ones and pulls. It is
 // false while a message is unsettled, while the queue is paused, and if a client has declared the queue since.
 // An abandoned queue cannot end while a message waits for a move.
@@ -83,11 +92,10 @@ func (s *State) Abandoned() bool {
 		!s.pause.active()
 }
 
-// Ownerless reports whether an auto-delete queue without an expiry has lost its last consumer. It is false while the
-// queue is paused, and if a client has declared the queue since.
+// Ownerless reports whether an auto-delete queue has lost its last consumer. It is false while the queue is paused,
+// and if a client has declared the queue since.
 func (s *State) Ownerless() bool {
-	return s.lifetime.consumed && !s.lifetime.redeclared && s.subs.consumers == 0 && s.policy.Expires == 0 &&
-		!s.pause.active()
+	return s.lifetime.consumed && !s.lifetime.redeclared && s.subs.consumers == 0 && !s.pause.active()
 }
 
 func (s *State) endUnused(c *Command, out []Effect) []Effect {

@@ -118,6 +118,8 @@ func (s *State) Apply(c Command, out []Effect) []Effect {
 		s.backlog.copies.forgetTarget(c.Move.Target)
 	case Owe:
 		out = append(out, s.owe(&c))
+	case ForgetRouted:
+		out = append(out, s.forgetRouted(&c))
 	case ParkMove:
 		out = append(out, s.moves.park(&c, &s.backlog, &s.expiries))
 	case AbortMove:

@@ -114,12 +114,11 @@ func (e *expirer) run(ctx context.Context, q *engine.Queue, wake <-chan struct{}
 	}
 }
 
-// handOverAndExpire returns how long to wait before the next attempt. A failed hand-over has read the whole backlog, so
-// the wait then grows with its duration.
+// handOverAndExpire returns how long to wait before the next attempt.
 func (e *expirer) handOverAndExpire(ctx context.Context, q *engine.Queue) (time.Duration, error) {
 	began := time.Now()
 	if err := e.movers.handOver(ctx, q); err != nil {
-		return expiryRetry + 4*time.Since(began), err
+		return retryWait(began), err
 	}
 	return cmp.Or(e.expire(ctx, q), expiryRetry), nil
 }
@@ -148,12 +147,26 @@ func (e *expirer) expire(ctx context.Context, q *engine.Queue) time.Duration {
 		if k, ok = e.current(ctx, q); !ok {
 			return expiryRetry
 		}
+		if left := e.untilExpiry(q, &k); left > 0 {
+			return left
+		}
 		return e.untilReleased(ctx, q, &k)
 	})
 	if left == 0 && hasEnded(q, &k) {
 		e.delete(ctx, q, &k)
 	}
 	return left
+}
+
+// untilExpiry returns how long a queue that a client has declared again waits for its next consumer.
+func (e *expirer) untilExpiry(q *engine.Queue, k *control.Queue) time.Duration {
+	var deadline uint64
+	var collects bool
+	q.Read(func(s *queue.State) { deadline = s.RedeclaredUntil() })
+	if e.registry.Read(func(s *control.State) { collects = s.CollectsResults(k) }); collects {
+		return 0
+	}
+	return time.Duration(deadline-min(deadline, q.Time())) * time.Millisecond
 }
 
 // untilReleased returns how long the clients that have declared a queue still hold it.

@@ -9,7 +9,6 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/engine"
-	"weida/broker/queue"
 	"weida/internal/host/wait"
 )
 
@@ -19,7 +18,7 @@ var errNotLed = errors.New("this node does not lead the queue")
 // mayHandOver reports whether a queue may have messages for engine.Mover.HandOver. It reads none of them.
 func (ms *Movers) mayHandOver(q *engine.Queue) (may bool) {
 	if q.MayHandOver() {
-		ms.registry.Read(func(s *control.State) { may = control.RoutesOf(s).SharesKeys(uint64(q.ID())) })
+		ms.registry.Read(func(s *control.State) { may = control.RoutesOf(s).IsBehindHash(uint64(q.ID())) })
 	}
 	return may
 }
@@ -36,47 +35,51 @@ func (ms *Movers) handOver(ctx context.Context, q *engine.Queue) (err error) {
 // over.
 const handOverLead = 5 * time.Second
 
-// handOvers runs a hand-over when a queue has lost its owner, and again after each change of its messages or of the
-// routes. The expirer repeats one that has failed. One goroutine at a time calls its methods.
+// handOvers runs a hand-over whenever an ownerless queue may need one. One goroutine at a time calls its methods.
 type handOvers struct {
 	movers  *Movers
 	ended   func(uid uint64) // is called from another goroutine
 	running sync.WaitGroup
-	last    map[*engine.Queue]handOverRun
+	last    map[*engine.Queue]*handOverRun
 }
 
 // handOverRun is one hand-over of a queue.
 type handOverRun struct {
-	next, routes uint64 // the queue's next offset and the version of the routes when it began
-	done         chan struct{}
+	done chan struct{}
+	next time.Time // the earliest start of the next one; set before done is closed
 }
 
 // advance starts the hand-over that a queue needs. It reports whether the queue keeps its keys for now.
 func (h *handOvers) advance(ctx context.Context, q *engine.Queue) (keepsKeys bool) {
-	last, repeats := h.last[q]
-	run := handOverRun{done: make(chan struct{})}
-	q.Read(func(s *queue.State) { run.next = s.Next() })
-	h.movers.registry.Read(func(s *control.State) { run.routes = control.RoutesOf(s).Version() })
+	last := h.last[q]
 	switch {
-	case !q.Ownerless() || !h.movers.mayHandOver(q):
+	case !q.Ownerless():
 		return false
-	case repeats && !wait.Closed(last.done):
+	case last != nil && !wait.Closed(last.done):
 		return true
-	case repeats && run.next == last.next && run.routes == last.routes:
+	case (last != nil && time.Now().Before(last.next)) || !h.movers.mayHandOver(q):
 		return false
 	}
+	run := &handOverRun{done: make(chan struct{})}
 	h.last[q] = run
 	h.running.Go(func() {
 		ctx, cancel := context.WithTimeout(ctx, handOverLead)
 		defer cancel()
-		_ = h.movers.handOver(ctx, q) // the expirer reports a failure
+		began := time.Now()
+		err := h.movers.handOver(ctx, q) // the expirer reports a failure
+		if counts := q.Counts(); err != nil || counts.Unsettled+counts.Dead > 0 {
+			run.next = time.Now().Add(retryWait(began))
+		}
 		close(run.done)
 		h.ended(uint64(q.ID()))
 	})
-	return !repeats
+	return last == nil
 }
+
+// retryWait is the wait after a hand-over that has left messages. It may have read the whole backlog.
+func retryWait(began time.Time) time.Duration { return expiryRetry + 4*time.Since(began) }
 
 // forget drops the records of the queues that have an owner again, or that this node no longer leads.
 func (h *handOvers) forget() {
-	maps.DeleteFunc(h.last, func(q *engine.Queue, _ handOverRun) bool { return servedTerm(q) == nil || !q.Ownerless() })
+	maps.DeleteFunc(h.last, func(q *engine.Queue, _ *handOverRun) bool { return servedTerm(q) == nil || !q.Ownerless() })
 }

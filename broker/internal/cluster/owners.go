@@ -31,14 +31,14 @@ type owners struct {
 func newOwners(r *registry.Registry, queues *Queues, movers *Movers) *owners {
 	o := &owners{registry: r, queues: queues, added: make(chan struct{}, 1), changed: make(map[uint64]bool)}
 	o.handOvers = &handOvers{
-		movers: movers, ended: func(uid uint64) { o.add([]uint64{uid}) }, last: make(map[*engine.Queue]handOverRun),
+		movers: movers, ended: func(uid uint64) { o.add([]uint64{uid}) }, last: make(map[*engine.Queue]*handOverRun),
 	}
 	return o
 }
 
 // watch is called when a queue may have lost its owner, or got one. It does not block.
 func (o *owners) watch(q *engine.Queue) {
-	if q.Spec().CanBeOwnerless() {
+	if q.Spec().Lifetime.AutoDelete {
 		o.add([]uint64{uint64(q.ID())})
 	}
 }
@@ -103,7 +103,9 @@ func (o *owners) compare(ctx context.Context, uids []uint64) (c control.Owners) 
 		}
 		ownerless := q.Ownerless()
 		o.registry.Read(func(s *control.State) {
-			switch k, exists := s.QueueOf(uid); {
+			k, exists := s.QueueOf(uid)
+			ownerless = ownerless && !s.CollectsResults(&k)
+			switch {
 			case !exists || k.Metadata.DeletionTimestamp != 0 || s.ClusterVersion() < feature.OwnerlessQueues:
 			case ownerless == control.RoutesOf(s).IsOwnerless(uid):
 			case ownerless:

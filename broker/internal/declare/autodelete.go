@@ -6,7 +6,6 @@ import (
 
 	"weida/broker/control"
 	"weida/internal/cluster/feature"
-	"weida/internal/protocol/routing"
 )
 
 // deletesOnCancel reports whether a new auto-delete queue gets DeleteOnCancel.
@@ -34,20 +33,11 @@ func (d *Declarer) ConsumersLeft(ctx context.Context, uids []uint64) {
 	deleting.Wait()
 }
 
-// endsOnCancel reports whether a queue is deleted at once after its last consumer. One that expires too and has no
-// binding is not. Celery collects results in such a queue, and cancels its consumer after each. The deletion would lose
-// the other results.
+// endsOnCancel reports whether a queue is deleted at once after its last consumer.
 func endsOnCancel(state *control.State, uid uint64) bool {
 	q, exists := state.QueueOf(uid)
 	if !exists || IsDeleting(&q) || !q.Spec.DeleteOnCancel || !q.Spec.Lifetime.AutoDelete {
 		return false
 	}
-	return q.Spec.Lifetime.Expires == 0 || hasBinding(control.RoutesOf(state), uid)
-}
-
-func hasBinding(routes *routing.Table, queue uint64) bool {
-	for range routes.To(queue, "", "") {
-		return true
-	}
-	return false
+	return !state.CollectsResults(&q)
 }

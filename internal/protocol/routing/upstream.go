@@ -46,10 +46,10 @@ func (t *Table) Upstream(queue uint64) (names []string) {
 	return names
 }
 
-// SharesKeys reports whether a queue is behind a hashing exchange that has several targets.
-func (t *Table) SharesKeys(queue uint64) bool {
+// IsBehindHash reports whether a message can reach a queue through an exchange that hashes.
+func (t *Table) IsBehindHash(queue uint64) bool {
 	for v := range t.upstream(queue) {
-		if v.matcher.typ.Hashes() && v.candidates.Len() > 1 {
+		if v.matcher.typ.Hashes() {
 			return true
 		}
 	}

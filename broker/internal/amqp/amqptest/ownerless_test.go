@@ -207,3 +207,39 @@ func TestSuccessorThatDeclaresKeepsTheQueueUntilItConsumes(t *testing.T) {
 		r.AwaitGone("own")
 	})
 }
+
+// Only a queue like Celery's for results, with an expiry of its own and no binding, stays a route.
+func TestExpiryKeepsNoOwnerlessQueueARoute(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r := start(t, 3)
+		policy := &control.DefinitionSpec{
+			Type: "policy", VirtualHost: "/", Name: "p",
+			Value: `{"pattern":"^(byPolicy|results)$","definition":{"expires":600000}}`,
+		}
+		r.Change(control.Mutation{
+			Verb: control.Apply, Kind: control.KindDefinition, Name: policy.RecordName(), Definition: policy,
+		})
+		r.MakeExchange("events", control.ExchangeDirect)
+		conn, socket := r.connectWithSocket(r.url(1), time.Minute)
+		ch, expires := r.channel(conn), amqp091.Table{"x-expires": 60_000}
+		for name, arguments := range map[string]amqp091.Table{"byPolicy": nil, "results": expires, "bound": expires} {
+			r.Check(errorOf(ch.QueueDeclare(name, false, true, false, false, arguments)))
+			r.subscribe(ch, name)
+		}
+		r.Check(ch.QueueBind("bound", "k", "events", false, nil))
+		r.Check(socket.Close())
+		time.Sleep(100 * time.Millisecond)
+		p := r.publisher(r.connect(0))
+		if p.routes("", "byPolicy", nil) || p.routes("events", "k", nil) || !p.routes("", "results", nil) {
+			t.Error("mandatory is wrong about the queues")
+		}
+
+		r.Check(errorOf(p.QueueDeclare("bound", false, true, false, false, expires)))
+		p.store("events", "k", numbered(0))
+		time.Sleep(50 * time.Second)
+		r.wantNumbers("bound", 1, func(int) int { return 0 })
+		time.Sleep(time.Minute)
+		r.AwaitGone("bound")
+	})
+}

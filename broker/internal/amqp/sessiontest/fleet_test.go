@@ -37,11 +37,12 @@ func (p period) overlaps(other period) bool {
 
 // subscriber consumes a queue of the fleet.
 type subscriber struct {
-	name   string
-	conn   *amqp091.Connection
-	socket net.Conn
-	bound  time.Time
-	ended  time.Time // zero while it runs
+	name       string
+	conn       *amqp091.Connection
+	socket     net.Conn
+	bound      time.Time
+	ended      time.Time // zero while it runs
+	autoDelete bool
 }
 
 // job is a message that its publisher was told about.
@@ -54,9 +55,10 @@ type job struct {
 }
 
 type arrival struct {
-	number int
-	by     *subscriber
-	at     time.Time
+	number      int
+	by          *subscriber
+	at          time.Time
+	redelivered bool
 }
 
 // fleet is used by one goroutine, apart from mu and what it guards.
@@ -193,7 +195,7 @@ func (f *fleet) consume(sub *subscriber, ch *amqp091.Channel, exchange string, e
 		for d := range deliveries {
 			number, _ := strconv.Atoi(string(d.Body))
 			f.mu.Lock()
-			f.arrivals = append(f.arrivals, arrival{number, sub, time.Now()})
+			f.arrivals = append(f.arrivals, arrival{number, sub, time.Now(), d.Redelivered})
 			f.mu.Unlock()
 			_ = d.Ack(false) // it fails once the subscriber is killed
 		}
@@ -213,6 +215,7 @@ func (f *fleet) subscribe() {
 	f.logf("%s subscribes at n%d; its queue is exclusive: %t", sub.name, node+1, exclusive)
 	f.consume(sub, ch, f.name, exclusive)
 	sub.bound = time.Now()
+	sub.autoDelete = !exclusive
 	f.subscribers = append(f.subscribers, sub)
 	f.changes = append(f.changes, period{began, sub.bound})
 }
@@ -290,7 +293,10 @@ func (f *fleet) audit(j *job) error {
 	f.mu.Unlock()
 	var members int // that have got it, without rest
 	for i, a := range got {
-		twice := func(b arrival) bool { return b.by == a.by || (f.hashes && a.by != f.rest && b.by != f.rest) }
+		twice := func(b arrival) bool {
+			handedOver := a.redelivered && b.by.autoDelete && !b.by.ended.IsZero()
+			return b.by == a.by || (f.hashes && a.by != f.rest && b.by != f.rest && !handedOver)
+		}
 		switch {
 		case a.at.Before(j.routed.from):
 			return fmt.Errorf("job %d is early", j.number)
@@ -307,6 +313,9 @@ func (f *fleet) audit(j *job) error {
 	want := len(filter(f.subscribers, func(sub *subscriber) bool {
 		return sub.bound.Before(w.from) && (sub.ended.IsZero() || sub.ended.After(w.to))
 	}))
+	if want == 0 && j.delay > 0 && !f.alternate && f.meetsOwnerless(w) { // it waits for the next subscriber
+		return nil
+	}
 	if f.hashes {
 		want = min(want, 1)
 	}
@@ -327,7 +336,7 @@ func (f *fleet) auditOrder() error {
 			first, second := f.jobs[min(a.number, b.number)], f.jobs[max(a.number, b.number)]
 			steady := !slices.ContainsFunc(f.changes, period{first.routed.from, f.window(second).to}.overlaps)
 			switch {
-			case first.key != second.key || first.delay != second.delay:
+			case first.key != second.key || first.delay != second.delay || f.meetsHandOver(first):
 			case a.by == b.by && a.number < b.number, f.hashes && steady && a.by != b.by:
 				return fmt.Errorf("the key of the jobs %d and %d is out of order, at %s and %s", b.number, a.number,
 					b.by.name, a.by.name)
@@ -335,4 +344,19 @@ func (f *fleet) auditOrder() error {
 		}
 	}
 	return nil
+}
+
+// meetsHandOver reports whether a job was routed while its key may have left an auto-delete queue. A later job can
+// pass it.
+func (f *fleet) meetsHandOver(j *job) bool {
+	return slices.ContainsFunc(f.subscribers, func(sub *subscriber) bool {
+		return f.hashes && sub.autoDelete && f.window(j).overlaps(period{sub.ended, sub.ended.Add(changeTime)})
+	})
+}
+
+// meetsOwnerless reports whether the auto-delete queue of an ended subscriber may still exist during a period.
+func (f *fleet) meetsOwnerless(p period) bool {
+	return slices.ContainsFunc(f.subscribers, func(sub *subscriber) bool {
+		return sub.autoDelete && p.overlaps(period{sub.ended, sub.ended.Add(5*time.Second + changeTime)})
+	})
 }
