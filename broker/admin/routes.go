@@ -34,15 +34,19 @@ var (
 const bodyMax = 1 << 20
 
 func readBody(r *http.Request, memory *bytes.Buffer) ([]byte, error) {
+	return readBodyUpTo(r, memory, bodyMax)
+}
+
+func readBodyUpTo(r *http.Request, memory *bytes.Buffer, limit int64) ([]byte, error) {
 	if err := httpapi.CheckEncoding(r); err != nil {
 		return nil, err
 	}
 	tooLarge := httpapi.Refuse(http.StatusRequestEntityTooLarge, wire.InvalidResource, "the body has more than %d bytes",
-		bodyMax)
-	if r.ContentLength > bodyMax {
+		limit)
+	if r.ContentLength > limit {
 		return nil, tooLarge
 	}
-	_, err := memory.ReadFrom(http.MaxBytesReader(nil, r.Body, bodyMax))
+	_, err := memory.ReadFrom(http.MaxBytesReader(nil, r.Body, limit))
 	var over *http.MaxBytesError
 	switch {
 	case errors.As(err, &over):

@@ -30,31 +30,40 @@ var (
 
 // judge returns what a change would cost. A request from AMQP or RabbitMQ's API is its own consent, and is not judged.
 func (o *observer) judge(c *httpapi.Call, change harm.Change) (v harm.Verdict, _ error) {
+	err := o.withCounts(c, func(facts harm.Facts) {
+		o.node.ReadState(func(state *control.State) {
+			facts.State = state
+			v = harm.Judge(change, facts)
+		})
+	})
+	return v, err
+}
+
+// withCounts calls pass with facts that lack the registry. That must not stay locked while other nodes are asked, so a
+// first pass only collects the queues whose counts matter.
+func (o *observer) withCounts(c *httpapi.Call, pass func(harm.Facts)) error {
 	who, err := c.Principal()
 	if err != nil || isInProcess(c) {
-		return v, err
+		return err
 	}
-	// The registry must not stay locked while other nodes are asked, so the first pass only collects the queues.
 	counts := make(map[uint64]*status.Live)
-	pass := func(state *control.State) {
-		v = harm.Judge(change, harm.Facts{
-			State: state, Sees: func(end routing.End) bool { return maySeeEnd(who, end) },
-			Live: func(q *control.Queue) *status.Live {
-				if q.Status.Destroying || (q.Status.Epoch == 0 && len(q.Status.Placement) == 0) { // it has no replica
-					return new(status.Live)
-				}
-				live := counts[q.Metadata.UID]
-				counts[q.Metadata.UID] = live
-				return live
-			},
-		})
+	facts := harm.Facts{
+		Sees: func(end routing.End) bool { return maySeeEnd(who, end) },
+		Live: func(q *control.Queue) *status.Live {
+			if q.Status.Destroying || (q.Status.Epoch == 0 && len(q.Status.Placement) == 0) { // it has no replica
+				return new(status.Live)
+			}
+			live := counts[q.Metadata.UID]
+			counts[q.Metadata.UID] = live
+			return live
+		},
 	}
-	o.node.ReadState(pass)
+	pass(facts)
 	if len(counts) > 0 {
 		counts = o.countsOf(c, slices.Collect(maps.Keys(counts)))
-		o.node.ReadState(pass)
+		pass(facts)
 	}
-	return v, nil
+	return nil
 }
 
 // countsOf returns the counts of the leaders of some queues. It leaves out a queue whose leader does not answer.

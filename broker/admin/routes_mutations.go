@@ -205,6 +205,9 @@ func (s *resourceRoutes) propose(c *httpapi.Call, k *kind, m control.Mutation, d
 	who, _ := c.Principal() // mayChange has had its error
 	var stored control.Mutation
 	s.node.ReadState(func(state *control.State) {
+		if isInProcess(c) || !who.IsAdmin() { // an admin's manifest or backup is exact
+			m = state.InInnermostHost(m)
+		}
 		m, err = admitToPolicies(who, state, m)
 		stored = m
 		if state.ClusterVersion() < feature.ComputedPolicies {

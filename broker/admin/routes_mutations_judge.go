@@ -47,16 +47,24 @@ func (s *resourceRoutes) judgeMutation(c *httpapi.Call, m control.Mutation, dry 
 		complete.Verb = control.Create
 	}
 	v, err := s.judge(c, harm.Change{Mutation: &complete, Dependents: j.dependents})
-	cutsHistory := func(h status.Harm) bool { return h.Kind == status.HarmHistory }
-	j.needConsent = slices.DeleteFunc(slices.Clone(v.Harms), func(h status.Harm) bool {
-		return m.CutHistory && cutsHistory(h)
-	})
+	j.needConsent = harmsToConsent(v.Harms, m.CutHistory)
 	j.CutHistory = m.CutHistory || slices.ContainsFunc(v.Harms, cutsHistory) // the registry refuses a cut without it
 	j.warnings = append(v.Sentences(), s.declareWarnings(&complete)...)
+	if m.Client != nil && !m.Client.Equal(*complete.Client) {
+		notice = "it is an imported user, so a prefix such as shop* is stored as shop*@/; write HOST/* for another " +
+			"virtual host"
+	}
 	if notice != "" {
 		j.warnings = append(j.warnings, notice)
 	}
 	return j, err
+}
+
+func cutsHistory(h status.Harm) bool { return h.Kind == status.HarmHistory }
+
+// harmsToConsent leaves out the cut of a history that the request has asked for.
+func harmsToConsent(harms []status.Harm, cutHistory bool) []status.Harm {
+	return slices.DeleteFunc(slices.Clone(harms), func(h status.Harm) bool { return cutHistory && cutsHistory(h) })
 }
 
 // timed returns a mutation that has a time, as it needs one to be valid. The node sets the true one later.

@@ -108,7 +108,7 @@ func (s *State) mutateExchange(m *Mutation) Result {
 // mutateClient changes a client, and then stops or resumes what acts on its behalf.
 func (s *State) mutateClient(m *Mutation) Result {
 	old := s.clients.byName[m.Name]
-	res := s.clients.mutate(m, s.ClusterVersion(), &s.nodes, &s.history)
+	res := s.clients.mutate(new(s.withNarrowedClient(*m)), s.ClusterVersion(), &s.nodes, &s.history)
 	if res.Changed {
 		s.noteSecrets(m.Name, old.secrets(), s.clients.byName[m.Name].secrets())
 		s.exchanges.reviewBindings(m.Name, old, s.clients.byName[m.Name], &s.clients, &s.history)

@@ -40,7 +40,8 @@ type Binding struct {
 	// The value of bytes is in base64. Other exchanges take only headers with types, which tell their bindings apart.
 	Types map[string]string `json:"types,omitempty"`
 	// Exact says that a binding without Types stands only for itself. Otherwise it also stands for each AMQP binding that
-	// differs from it only in types, or in arguments that its exchange ignores. It is no part of the binding's identity.
+	// differs from it only in types, or in arguments that its exchange ignores. In a headers exchange, it also says that
+	// the binding has not stated x-match. It is no part of the binding's identity.
 	Exact bool `json:"exact,omitzero"`
 }
 

@@ -97,3 +97,52 @@ func (c *Bind) readTypes(d *decoder) {
 		d.Fail("no binding has types")
 	}
 }
+
+// The import of release 0.7.0 has left the argument x-match out of a binding if it had the default. A binding that is
+// made with that argument replaces such a one, so that its deletion ends the route.
+
+const matchHeader = "x-match"
+
+// WithoutMatch returns the binding that release 0.7.0 has imported in place of one that states the default of x-match.
+func (b Binding) WithoutMatch() (_ Binding, states bool) {
+	if b.Match != "" || b.Headers[matchHeader] != routing.MatchAll {
+		return b, false
+	}
+	b.Headers, b.Types = maps.Clone(b.Headers), maps.Clone(b.Types)
+	delete(b.Headers, matchHeader)
+	delete(b.Types, matchHeader)
+	return b, true
+}
+
+// withReplacedBindings returns a Bind whose bindings also have the creators of those that they replace, and the Bind
+// that removes those, or nil.
+func (s *State) withReplacedBindings(c *Bind) (added, replaced *Bind) {
+	e := s.exchanges.byName[c.Exchange]
+	if c.Remove || e == nil || e.Spec.Type != ExchangeHeaders || !s.computesPolicies() {
+		return c, nil
+	}
+	added = new(*c)
+	added.Bindings = slices.Clone(c.Bindings)
+	removal := Bind{Exchange: c.Exchange, Remove: true}
+	for i, b := range c.Bindings {
+		plain, states := b.WithoutMatch()
+		_, exists := s.exchanges.routes.Find(e.Metadata.UID, b.target(), b.ID())
+		old, found := s.exchanges.routes.Find(e.Metadata.UID, b.target(), plain.ID())
+		isAdmin := func(client string) bool { return !s.isRestricted(client) }
+		mayBeImported := found && !old.Exact && (len(old.Creators) == 0 || slices.ContainsFunc(old.Creators, isAdmin))
+		if !states || exists || !mayBeImported {
+			continue
+		}
+		if len(b.CreatedBy) == 0 && c.By != "" {
+			b.CreatedBy = []string{c.By}
+		}
+		if len(b.CreatedBy) > 0 && len(old.Creators) > 0 {
+			added.Bindings[i].CreatedBy = s.clients.joinCreators(old, old.Creators, b.CreatedBy)
+		}
+		removal.Bindings = append(removal.Bindings, plain)
+	}
+	if removal.Bindings == nil {
+		return c, nil
+	}
+	return added, &removal
+}

@@ -234,6 +234,42 @@ func (set *policySet) inOtherHost(prefix, name string) bool {
 // IsInOtherHost reports whether a full name lies in a created virtual host within the one that has a prefix.
 func (s *State) IsInOtherHost(prefix, name string) bool { return s.policies.inOtherHost(prefix, name) }
 
+// InInnermostHost returns the mutation of a queue or an exchange that enters a virtual host, with the innermost host
+// around its name that is created or has policies. A declare through an outer host thus evades no policy.
+func (s *State) InInnermostHost(m Mutation) Mutation {
+	var stated *string
+	var present string
+	exists := false
+	switch q, e := s.queues[m.Name], s.exchanges.byName[m.Name]; {
+	case !s.computesPolicies():
+		return m
+	case m.Queue != nil:
+		m.Queue = new(*m.Queue)
+		stated = &m.Queue.VirtualHost
+		if exists = q != nil; exists {
+			present = q.Spec.VirtualHost
+		}
+	case m.Exchange != nil:
+		m.Exchange = new(*m.Exchange)
+		stated = &m.Exchange.VirtualHost
+		if exists = e != nil; exists {
+			present = e.Spec.VirtualHost
+		}
+	default:
+		return m
+	}
+	prefix := routing.PrefixIn(m.Name, *stated)
+	if exists && prefix == routing.PrefixIn(m.Name, present) {
+		return m
+	}
+	for i := len(prefix) + 1; i < len(m.Name)-1; i++ {
+		if inner := m.Name[:i+1]; m.Name[i] == '/' && (s.policies.hosts[inner] != "" || s.policies.byPrefix[inner] != nil) {
+			*stated = hostOfPrefix(inner)
+		}
+	}
+	return m
+}
+
 // matched is the policy and the operator policy of a resource. Each may be nil.
 type matched struct{ policy, operator *Policy }
 

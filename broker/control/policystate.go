@@ -217,7 +217,7 @@ func (s *State) restorePolicies() {
 	}
 }
 
-// WithPolicies returns a mutation whose queue or exchange has the spec that would take effect. Below
+// WithPolicies returns a mutation whose queue, exchange or client has the spec that would take effect. Below
 // feature.ComputedPolicies, that is the mutation to propose.
 func (s *State) WithPolicies(m Mutation) Mutation {
 	switch {
@@ -226,7 +226,7 @@ func (s *State) WithPolicies(m Mutation) Mutation {
 	case m.Exchange != nil:
 		return *s.effectiveExchange(&s.policies, m)
 	case m.Queue == nil:
-		return m
+		return s.withNarrowedClient(m)
 	}
 	q := s.declareOf(&m)
 	if old := s.queues[m.Name]; old != nil {

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"weida/internal/cluster/feature"
+	"weida/internal/protocol/password"
 )
 
 // importedBy070 returns the mutations of an import of release 0.7.0.
@@ -188,5 +189,46 @@ func TestUpgradeKeepsTheValuesOfStoredPolicies(t *testing.T) {
 	commit(t, s, Mutation{Verb: Delete, Kind: KindDefinition, Name: "policy:/:p"})
 	if got := s.queues["own"].Spec; got.Delivery != (DeliveryPolicy{MaxLength: 70}) || got.Policies != "" {
 		t.Errorf("without its policy, the queue has %+v", got)
+	}
+}
+
+func TestUpgradeEndsImportedPrefixesAtTheirHost(t *testing.T) {
+	client := func(name, fingerprint, definition string, publish ...string) Mutation {
+		spec := ClientSpec{Fingerprint: fingerprint, Definition: definition, Publish: publish, Consume: []string{"shop*"}}
+		spec.Exchanges.Consume = []string{"bank/*", "shop*"}
+		return Mutation{Verb: Apply, Kind: KindClient, Name: name, Client: &spec}
+	}
+	clients := []Mutation{
+		client("imported", ImportFingerprint("imported"), ""), client("changed", "", `{"imported":true}`),
+		client("password", "", ""), client("by-hand", "", ""), client("by-api", "", `{"tags":[]}`),
+		client("sole", ImportFingerprint("sole"), "", "*"),
+	}
+	hash, err := password.WrapPlain("password", "secret")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, slashNames := range []int{1, PermissionsMax} {
+		s := registryAt(feature.ComputedPolicies - 1)
+		clients[2].Client.Passwords = []Password{{Hash: hash}}
+		commit(t, s, clients...)
+		clients[2].Client.Passwords = nil // as in an export
+		for i := range slashNames {
+			commit(t, s, Mutation{
+				Verb: Create, Kind: KindQueue, Name: fmt.Sprint("shop/", i), Queue: &QueueSpec{VirtualHost: "/"},
+			})
+		}
+		s.Apply(s.Version()+1, Command{Raise: &Raise{To: feature.ComputedPolicies}})
+		for _, when := range []string{"the upgrade", "an old export"} {
+			for i, m := range clients {
+				spec, stays := s.clients.byName[m.Name].Spec, i >= 3
+				if Covers(spec.Consume, "shop-eu/jobs") != stays || Covers(spec.Exchanges.Consume, "shop-eu/x") != stays ||
+					!Covers(spec.Consume, "shop.jobs") || !Covers(spec.Consume, "shop/0") ||
+					!Covers(spec.Exchanges.Consume, "bank/x") {
+					t.Errorf("after %s, %s has %q and %q", when, m.Name, spec.Consume, spec.Exchanges.Consume)
+				}
+			}
+			commit(t, s, clients...)
+		}
+		wantValues(t, s, valuesIn(s))
 	}
 }

@@ -186,7 +186,11 @@ func (s *State) apply(c Command) Result {
 		if err := s.admitBindingsToQuotas(c.Bind); err != nil {
 			return Result{Err: err}
 		}
-		res := s.exchanges.bind(c.Bind, s.queues, &s.clients, h)
+		bind, replaced := s.withReplacedBindings(c.Bind)
+		res := s.exchanges.bind(bind, s.queues, &s.clients, h)
+		if res.Changed && replaced != nil {
+			res.Exchange = s.exchanges.bind(replaced, s.queues, &s.clients, h).Exchange
+		}
 		if res.Changed && !c.Bind.Remove {
 			s.reviewDefaultRoutes(s.queues.behind(c.Bind.Bindings), &res)
 		}

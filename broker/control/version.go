@@ -140,6 +140,7 @@ func (s *State) raise(c *Raise) Result {
 		if changed := s.convertPolicies(); changed != nil {
 			res.otherQueues = &changed
 		}
+		s.narrowClients()
 	}
 	return res
 }

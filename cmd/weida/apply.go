@@ -28,7 +28,7 @@ func newApply() *cobra.Command {
 			"their defaults, but a queue keeps its replicas.\n\n" +
 			"If any file is invalid, nothing is sent. Otherwise every resource is tried, and the worst result\n" +
 			"sets the exit status. Long lists are sent in parallel batches of one kind; results are printed in\n" +
-			"input order.\n\n" +
+			"input order, but a resource follows the definitions and the routes that it needs.\n\n" +
 			"An exchange with spec.bindings gets exactly those bindings, after all other resources. Without that\n" +
 			"field, or with spec.keepOtherBindings, it keeps the ones that it has.\n\n" +
 			"The command asks before it deletes messages, lowers their replicas or durability, ends a route, or brings\n" +
@@ -94,6 +94,9 @@ func putAll(cmd *cobra.Command, all []*adminclient.Manifest, o putOptions, asJSO
 		return err
 	}
 	ctx := cmd.Context()
+	if all, err = apply.Convert(ctx, a, all); err != nil {
+		return err
+	}
 	if o.verb == control.Apply {
 		printWarnings(apply.RepeatWarnings(all))
 	}

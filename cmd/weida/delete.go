@@ -94,6 +94,9 @@ func (d deletion) run(cmd *cobra.Command, args []string, asJSON bool) error {
 		return err
 	}
 	d.TakeOver, d.Stop = d.review.takeOver, d.review.stop
+	if t.kind == control.KindDefinition {
+		t.names = apply.DeletionOrder(cmd.Context(), a, t.names)
+	}
 	consented, err := d.review.deletions(cmd.Context(), a, t.kind, t.names, d.DeleteOptions)
 	if err != nil {
 		return err

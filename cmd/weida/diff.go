@@ -36,6 +36,9 @@ func newDiff() *cobra.Command {
 		if err != nil {
 			return err
 		}
+		if all, err = apply.Convert(cmd.Context(), a, all); err != nil {
+			return err
+		}
 		worst, differ, differences := 0, false, apply.NewDiffer(a, all)
 		differences.CutHistory = *cut
 		differences.Warn = func(text string) { fmt.Fprintln(os.Stderr, "warning: "+wording.Visible(text)) }

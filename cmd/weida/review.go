@@ -86,10 +86,17 @@ func (r *review) deletions(ctx context.Context, a *adminclient.Client, kind cont
 		return consented, nil
 	}
 	var lines []string
-	for _, name := range names {
-		harms, err := a.ReviewDelete(ctx, kind, name, o)
-		if apply.IsUnanswered(err) { // the deletion reports it, and the node refuses what lacks consent
-			break
+	var together []status.Review
+	if kind == control.KindDefinition && len(names) > 1 {
+		together, _ = a.ReviewDeletions(ctx, names) // after an error they are reviewed one by one
+	}
+	for i, name := range names {
+		var harms []status.Harm
+		var err error
+		if together != nil {
+			harms = together[i].Harms
+		} else if harms, err = a.ReviewDelete(ctx, kind, name, o); apply.IsUnanswered(err) {
+			break // the deletion reports it, and the node refuses what lacks consent
 		}
 		if len(harms) > 0 {
 			lines = append(lines, about(kind, name, harm.Verdict{Harms: harms}.Sentences())...)

@@ -2209,6 +2209,45 @@ paths:
             application/json:
               schema:
                 $ref: "#/components/schemas/ErrorBody"
+  /v1/review:
+    post:
+      summary: list what each manifest would destroy or weaken after those before it; nothing is changed
+      x-permission: cluster-admin
+      parameters:
+      - name: cutHistory
+        in: query
+        description: 1 is the consent to a spec that keeps less history
+        schema:
+          type: string
+      - name: takeOver
+        in: query
+        description: 1 passes the bindings, dead-letter routes and connectors that would stop to the caller, and 0 lets them stop; a deletion without it passes all but the connectors
+        schema:
+          type: string
+      - name: X-Weida
+        in: header
+        required: true
+        schema:
+          const: "1"
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              $ref: "#/components/schemas/Manifests"
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Reviews"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
   /v1/outdated-queues:
     get:
       summary: list the queues whose specs the present defaults would change
@@ -8581,6 +8620,19 @@ components:
       required:
       - fromOffset
       - term
+    Manifests:
+      type: object
+      properties:
+        items:
+          type: array
+          items:
+            type: array
+            items:
+              type: integer
+              format: uint8
+      additionalProperties: false
+      required:
+      - items
     MemberAddress:
       type: object
       properties:
@@ -10670,6 +10722,15 @@ components:
             $ref: "#/components/schemas/Harm"
       required:
       - harms
+    Reviews:
+      type: object
+      properties:
+        items:
+          type: array
+          items:
+            $ref: "#/components/schemas/Review"
+      required:
+      - items
     Revocation:
       type: object
       properties:

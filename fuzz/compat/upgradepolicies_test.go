@@ -28,6 +28,7 @@ const importedDefinitions = `{"policies":[
 		"definition":{"max-length":1000000,"overflow":"reject-publish","dead-letter-exchange":"dlx"}},
 	{"vhost":"/","name":"eu","pattern":"-eu$","priority":2,"definition":{"message-ttl":3600000}},
 	{"vhost":"/","name":"dead","pattern":"^(dead|dlx)$","priority":3,"definition":{"max-length-bytes":1000000000}}],
+	"permissions":[{"vhost":"/","user":"jobs","configure":"","write":"","read":"^jobs"}],
 	"queues":[{"vhost":"/","name":"dead","durable":true},{"vhost":"/","name":"mail-eu","durable":true},
 		{"vhost":"/","name":"jobs.load","durable":true,"arguments":{"x-max-length":2000000}}],
 	"exchanges":[{"vhost":"/","name":"dlx","type":"fanout","durable":true},
@@ -61,8 +62,6 @@ func TestUpgradeKeepsPolicies(t *testing.T) {
 	c.run(released, "backup", "--out", "backup")
 	exported, readBack := c.effectiveValues(n1), c.readBack(n1)
 	want := maps.Clone(exported)
-	const later = "GET queues/%2F/jobs.later.old?columns=arguments"
-	ofLater := c.manage(n1, later) // an export would make the values of its defaults its own
 	stopLoad := c.publishToJobs()
 
 	for i, n := range c.nodes {
@@ -81,8 +80,8 @@ func TestUpgradeKeepsPolicies(t *testing.T) {
 			}
 		}
 		c.wantValues(n, want)
-		if got := c.readBack(n) + c.manage(n, later); got != readBack+ofLater {
-			t.Errorf("after %s, a tool reads\n%s\nin place of\n%s", n.name, got, readBack+ofLater)
+		if got := c.readBack(n); got != readBack {
+			t.Errorf("after %s, a tool reads\n%s\nin place of\n%s", n.name, got, readBack)
 		}
 		if i == 0 {
 			c.write("new.yaml", c.run(current, "import", "rabbitmq", "definitions.json"))
@@ -102,8 +101,12 @@ func TestUpgradeKeepsPolicies(t *testing.T) {
 			return err
 		})
 	})
-	c.run(current, "apply", "-f", "export.yaml")
+	c.wantConverted(current)
+	if out := c.run(current, "apply", "-f", "export.yaml"); strings.Count(out, "unchanged\n") != strings.Count(out, "\n") {
+		t.Errorf("the export changes something:\n%s", out)
+	}
 	c.wantValues(n1, want)
+	c.wantConverted(current)
 	c.stop(c.nodes...)
 
 	for _, args := range [][]string{{"apply", "-f", c.dir + "/export.yaml"}, {"restore", c.dir + "/backup"}} {
@@ -113,7 +116,17 @@ func TestUpgradeKeepsPolicies(t *testing.T) {
 		if got := fresh.readBack(fresh.nodes[0]); got != readBack {
 			t.Errorf("after %s, a tool reads\n%s\nin place of\n%s", args[0], got, readBack)
 		}
+		fresh.wantConverted(current)
 		fresh.stop(fresh.nodes...)
+	}
+}
+
+// wantConverted fails the test if the cluster has the defaults of the import, or its wide prefix.
+func (c *cluster) wantConverted(bin string) {
+	c.t.Helper()
+	if got := c.run(bin, "export"); strings.Contains(got, "QueueDefaults") || strings.Contains(got, "jobs*\n") ||
+		!strings.Contains(got, "jobs*@/") {
+		c.t.Errorf("the cluster has\n%s", got)
 	}
 }
 
@@ -152,7 +165,8 @@ func (c *cluster) readBack(n *node) string {
 	const flags = "?columns=durable,auto_delete,arguments,type"
 	return c.manage(n, "GET policies/shop", "GET operator-policies/shop", "GET queues/shop/orders"+flags,
 		"GET exchanges/shop/orders"+flags, "GET queues/%2F/jobs.load"+flags, "GET queues/%2F/mail-eu"+flags,
-		"GET exchanges/%2F/events"+flags, "GET bindings/%2F/e/dlx/q/dead")
+		"GET exchanges/%2F/events"+flags, "GET bindings/%2F/e/dlx/q/dead",
+		"GET queues/%2F/jobs.later.old?columns=arguments")
 }
 
 // declareLater declares queues whose names end with a suffix, under each kind of policy.

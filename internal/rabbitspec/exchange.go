@@ -108,6 +108,13 @@ func Typed(typ control.ExchangeType, arguments Arguments) (control.Binding, erro
 	return b, nil
 }
 
+// LacksMatch reports whether the arguments of a binding of a headers exchange leave out x-match. Such a binding is
+// stored as exact, so that one with the argument does not replace it.
+func LacksMatch(typ control.ExchangeType, arguments Arguments) bool {
+	_, stated := arguments.Get("x-match")
+	return typ == control.ExchangeHeaders && !stated
+}
+
 // WithStatedMatch returns the second form of a binding whose arguments state the default of x-match. That form has
 // x-match among its headers, so it is another binding than one without the argument, as in RabbitMQ. Both forms route
 // alike, because a binding that matches all headers ignores those that begin with x-.

@@ -69,7 +69,7 @@ func (s *Scope) bindingOf(ctx context.Context, r Binding) (source string, b cont
 func (s *Scope) formOf(r Binding) (b control.Binding, err error) {
 	if typ := s.exchangeType(r.Source); s.Reached(feature.TypedBindings) {
 		b, err = rabbitspec.Typed(typ, r.Arguments)
-		b.Exact = len(b.Types) == 0
+		b.Exact = len(b.Types) == 0 || rabbitspec.LacksMatch(typ, r.Arguments)
 	} else {
 		b, err = rabbitspec.Untyped(typ, r.Arguments)
 	}

@@ -145,6 +145,11 @@ func TestImportedBindingEndsWithItsDeletion(t *testing.T) {
 				_, err := r.Admin(0).Bind(r.Ctx, "e", set.Exchanges[0].Spec.Bindings, adminclient.BindOptions{})
 				r.Check(err)
 			},
+			func() { // as release 0.7.0 has imported it
+				old := control.Binding{Queue: "q", Headers: map[string]string{"a": "1"}, Types: map[string]string{"a": "string"}}
+				_, err := r.Admin(0).Bind(r.Ctx, "e", []control.Binding{old}, adminclient.BindOptions{})
+				r.Check(err)
+			},
 			func() {
 				r.Check(r.connect("root", "/").ch.QueueBind("q", "", "e", false, amqp091.Table{"x-match": "all", "a": "1"}))
 			},
@@ -154,6 +159,10 @@ func TestImportedBindingEndsWithItsDeletion(t *testing.T) {
 			r.do("DELETE bindings/%2F/e/e/q/" + location)
 			r.ask("root", "GET bindings/%2F/e/e/q/q").is("[]")
 		}
+		r.do(`POST bindings/%2F/e/e/q/q {"arguments":{"a":"1"}}`) // this is another binding
+		location := r.ask("root", "POST bindings/%2F/e/e/q/q {"+binding).has(201).header.Get("Location")
+		r.do("DELETE bindings/%2F/e/e/q/" + location)
+		r.ask("root", "GET bindings/%2F/e/e/q/q?columns=arguments").is(`[{"arguments":{"a":"1"}}]`)
 	})
 }
 

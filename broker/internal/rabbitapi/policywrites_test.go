@@ -210,6 +210,23 @@ func TestPermissionOfAnotherClientTakesNoPolicyAway(t *testing.T) {
 	})
 }
 
+func TestDeclareThroughAnOuterHostEvadesNoPolicy(t *testing.T) {
+	run(t, 1, func(r rig) {
+		r.addOwner("shop")
+		r.do("PUT vhosts/shop {}", `PUT operator-policies/shop/cap {"pattern":"","definition":{"max-length":2}}`,
+			`PUT policies/shop/p {"pattern":"","definition":{"alternate-exchange":"x"}}`)
+		for _, client := range []string{"shop", "root"} {
+			app, name := r.connect(client, "/"), "shop/"+client
+			for range 2 {
+				app.fill(name, 0, amqp091.Table{"x-dead-letter-exchange": "shop/dlx"})
+				r.Check(app.ch.ExchangeDeclare(name, "fanout", true, false, false, false, nil))
+			}
+			r.wantDelivery(name, control.DeliveryPolicy{MaxLength: 2, DeadLetterExchange: "shop/dlx"})
+			r.ask("root", "GET exchanges/shop/"+client).has(200, `"policy":"p"`)
+		}
+	})
+}
+
 func TestExclusiveQueueTakesItsPolicy(t *testing.T) {
 	run(t, 1, func(r rig) {
 		r.do(`PUT exchanges/%2F/dlx {"type":"fanout"}`, `PUT queues/%2F/dead {"durable":true}`,

@@ -3,6 +3,7 @@ package adminclient
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"net/http"
 	"net/url"
@@ -61,6 +62,38 @@ func (c *Client) ReviewApply(ctx context.Context, m *Manifest, o ChangeOptions) 
 		return nil, err
 	}
 	return c.review(ctx, r)
+}
+
+// ReviewAll returns what each manifest would destroy or weaken after those before it. It needs the role admin.
+func (c *Client) ReviewAll(ctx context.Context, all []*Manifest, o ChangeOptions) ([]status.Review, error) {
+	return c.reviewAll(ctx, all, set(o.queryFor(control.KindClient), "cutHistory", o.CutHistory))
+}
+
+// ReviewDeletions is ReviewAll for the deletion of definitions.
+func (c *Client) ReviewDeletions(ctx context.Context, names []string) ([]status.Review, error) {
+	all := lists.Map(names, func(name string) *Manifest { return NewManifest(control.KindDefinition, name, struct{}{}) })
+	return c.reviewAll(ctx, all, url.Values{"delete": {"1"}})
+}
+
+func (c *Client) reviewAll(ctx context.Context, all []*Manifest, query url.Values) ([]status.Review, error) {
+	var body status.Manifests
+	for _, m := range all {
+		text, err := m.body()
+		if err != nil {
+			return nil, err
+		}
+		body.Items = append(body.Items, text)
+	}
+	r := post("/v1/review", query, body)
+	r.ReadOnly = true
+	reviews, err := call[status.Reviews](ctx, c, r)
+	if err != nil {
+		return nil, err
+	}
+	if len(reviews.Items) != len(all) {
+		return nil, fmt.Errorf("the node has reviewed %d of %d manifests", len(reviews.Items), len(all))
+	}
+	return reviews.Items, nil
 }
 
 // ReviewDelete returns what the deletion of a resource would destroy.

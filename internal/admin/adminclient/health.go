@@ -3,6 +3,7 @@ package adminclient
 import (
 	"context"
 	"net/url"
+	"time"
 
 	"weida/internal/admin/status"
 )
@@ -24,6 +25,20 @@ type (
 // Cluster returns the state of all nodes and groups, the worst first.
 func (c *Client) Cluster(ctx context.Context) (*Cluster, error) {
 	return get[Cluster](ctx, c, "/v1/cluster")
+}
+
+// SettledCluster returns the cluster's status. A new cluster raises its version just after its start, so SettledCluster
+// waits briefly while no node holds the version back.
+func (c *Client) SettledCluster(ctx context.Context) (cluster *Cluster, err error) {
+	deadline := time.Now().Add(2 * time.Second)
+	err = Poll(ctx, func() (bool, error) {
+		if cluster, err = c.Cluster(ctx); err != nil {
+			return true, err
+		}
+		v := &cluster.ClusterVersion
+		return v.Current >= v.Target || len(v.HeldBackBy) > 0 || time.Now().After(deadline), nil
+	})
+	return cluster, err
 }
 
 // Check runs a check, such as status.CheckLeaderless. The checks for a stop take the name of a node or a zone.

@@ -63,6 +63,7 @@ func (c *converter) addBinding(subject string, h *host, b binding, source *specs
 	if err != nil {
 		return err.Error()
 	}
+	one.Exact = len(one.Types) > 0 && rabbitspec.LacksMatch(source.Type, arguments)
 	one, _ = rabbitspec.WithStatedMatch(one, arguments)
 	if one.Queue, one.Key = h.prefix+b.destination, b.key; b.toExchange {
 		one.Queue, one.Exchange = "", one.Queue

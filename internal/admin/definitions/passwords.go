@@ -98,7 +98,7 @@ func (c *converter) convertPasswords(users map[string]user) error {
 // would close the client's connections.
 func (s Secret) Convert(user string, stored []control.Password) (string, error) {
 	if s.Hash == "" {
-		isSame := func(p control.Password) bool { return isRabbitMQs(p) && password.Matches(p.Hash, s.Plain) }
+		isSame := func(p control.Password) bool { return p.IsRabbitMQs() && password.Matches(p.Hash, s.Plain) }
 		if i := slices.IndexFunc(stored, isSame); i >= 0 {
 			return stored[i].Hash, nil
 		}
@@ -113,7 +113,7 @@ func (s Secret) Convert(user string, stored []control.Password) (string, error) 
 // convertRepeatably is Convert, but a plain password always gets the same hash for a user. The cluster can then
 // recognize one that it has revoked.
 func (s Secret) convertRepeatably(user string, stored []control.Password) (string, error) {
-	isSame := func(p control.Password) bool { return isRabbitMQs(p) && password.Matches(p.Hash, s.Plain) }
+	isSame := func(p control.Password) bool { return p.IsRabbitMQs() && password.Matches(p.Hash, s.Plain) }
 	if s.Hash != "" || slices.ContainsFunc(stored, isSame) {
 		return s.Convert(user, stored)
 	}

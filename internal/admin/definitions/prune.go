@@ -1,15 +1,11 @@
 package definitions
 
 import (
-	"encoding/json"
 	"errors"
-	"slices"
-	"strings"
 
 	"weida/broker/control"
 	"weida/internal/admin/specset"
 	"weida/internal/admin/wording"
-	"weida/internal/protocol/password"
 )
 
 // pruneClients ends the access of the users that RabbitMQ has deleted. A file does not show that it once had them.
@@ -36,7 +32,7 @@ func (c *converter) pruneClients() error {
 			c.note(subject, "it loses its permissions, its password, its tokens and its key, because the file no longer "+
 				"has its user")
 			spec := control.ClientSpec{
-				Fingerprint: unusableFingerprint(name), Tokens: []control.Token{}, Passwords: []control.Password{},
+				Fingerprint: control.ImportFingerprint(name), Tokens: []control.Token{}, Passwords: []control.Password{},
 			}
 			c.Clients = append(c.Clients, specset.Resource[control.ClientSpec]{Name: name, Spec: spec})
 		case hasAccess(client.Spec):
@@ -47,26 +43,8 @@ func (c *converter) pruneClients() error {
 	return nil
 }
 
-// Origin is the part of a client's Definition that tells who has created the client.
-type Origin struct {
-	// Imported is true if an import had made the client before RabbitMQ's management API changed it.
-	Imported bool `json:"imported,omitzero"`
-}
-
-// IsImported reports whether an import has made a client. The management API records that for the clients that it
-// writes. Any other client shows it by its fingerprint or by a kind of password that only RabbitMQ's users get. The
-// client of guest gets neither from an import with passwords.
+// IsImported reports whether an import has made a client. The client of guest gets no sign of that from an import with
+// passwords.
 func IsImported(client control.Client) bool {
-	if client.Spec.Definition != "" {
-		var origin Origin
-		_ = json.Unmarshal([]byte(client.Spec.Definition), &origin) // a damaged record shows no import
-		return origin.Imported || client.Spec.Fingerprint == unusableFingerprint(client.Metadata.Name)
-	}
-	return client.Metadata.Name == guest || client.Spec.Fingerprint == unusableFingerprint(client.Metadata.Name) ||
-		slices.ContainsFunc(client.Spec.Passwords, isRabbitMQs)
-}
-
-func isRabbitMQs(p control.Password) bool {
-	kind, _, _ := strings.Cut(p.Hash, "$")
-	return kind != "" && password.Kind(kind) != password.Chosen // a viewer gets no hashes
+	return client.Spec.IsImported(client.Metadata.Name) || (client.Metadata.Name == guest && client.Spec.Definition == "")
 }

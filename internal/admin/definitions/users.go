@@ -1,8 +1,6 @@
 package definitions
 
 import (
-	"crypto/sha256"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -44,7 +42,7 @@ func (c *converter) convertUsers() error {
 
 func (c *converter) convertUser(u user, permissions []permission, topics []topicPermission) {
 	b := &clientBuilder{converter: c, subject: wording.Resource(control.KindClient, u.name)}
-	b.spec.Fingerprint = unusableFingerprint(u.name)
+	b.spec.Fingerprint = control.ImportFingerprint(u.name)
 	if invalid := control.ValidateClient(u.name, b.spec); invalid != nil {
 		c.note(b.subject, "left out, because its %s", strings.TrimPrefix(invalid.Message, "metadata."))
 		return
@@ -67,7 +65,7 @@ const Policymaker = "policymaker"
 
 // userRecord is the Definition of a client whose user has rights that no permission stands for.
 type userRecord struct {
-	Origin
+	control.ClientOrigin
 
 	Tags []string `json:"tags"`
 }
@@ -86,12 +84,13 @@ func (b *clientBuilder) grantAll(u user, permissions []permission, topics []topi
 		b.spec.Role = control.ViewerRole
 		return
 	}
-	record := userRecord{Origin{Imported: true}, []string{"management"}}
+	record := userRecord{control.ClientOrigin{Imported: true, SoleHost: b.o.SoleHost}, []string{"management"}}
 	if b.takesRoles() && slices.Contains(u.tags, Policymaker) {
 		record.Tags = []string{Policymaker}
 		u.tags = slices.DeleteFunc(slices.Clone(u.tags), func(tag string) bool { return tag == Policymaker })
 	}
-	if entries > 0 && (b.bindsByWrite || record.Tags[0] == Policymaker) {
+	isWide := new(control.Mutation{Name: u.name, Client: &b.spec}).NeedsConversion() // the record keeps it so
+	if entries > 0 && (b.bindsByWrite || record.Tags[0] == Policymaker || isWide) {
 		b.spec.Definition = textOf(record)
 	}
 	if len(u.tags) > 0 {
@@ -132,12 +131,6 @@ func hasAccess(s control.ClientSpec) bool {
 	x := s.Exchanges
 	return s.WithDefaults().Role != control.ClientRole ||
 		len(slices.Concat(s.Publish, s.Consume, s.Admin, x.Publish, x.Consume, x.Admin)) > 0
-}
-
-// unusableFingerprint returns a fingerprint for a client that has no key yet. It is the hash of a text that is no
-// public key, so no key has it.
-func unusableFingerprint(name string) string {
-	return fmt.Sprintf("sha256:%x", sha256.Sum256([]byte("no key; imported from RabbitMQ: "+name)))
 }
 
 // fit cuts the lists to the limits of a client, and returns how many entries remain. Messages come before admin.

@@ -103,8 +103,8 @@ func TestPruneEndsOnlyWhatAnImportHasGiven(t *testing.T) {
 		return control.Client{Metadata: control.Metadata{Name: name}, Spec: spec}
 	}
 	r := convert(t, `{"users":[{"name":"u"}],`+mayAll+"}", Options{Prune: true, Existing: []control.Client{
-		existing("u", unusableFingerprint("u"), ""),
-		existing("keyless", unusableFingerprint("keyless"), ""),
+		existing("u", control.ImportFingerprint("u"), ""),
+		existing("keyless", control.ImportFingerprint("keyless"), ""),
 		existing("sha256", "", password.RabbitSHA256),
 		existing("sha512", "", password.RabbitSHA512),
 		existing("pbkdf2", "", password.RabbitPBKDF2),
@@ -139,7 +139,7 @@ func TestPruneLeavesADeletedUserNoLogin(t *testing.T) {
 			t.Fatalf("%s keeps its access: %q", c.name, r.Notes)
 		}
 		left, text := r.Clients[1].Spec, yamlOf(t, r)
-		if hasAccess(left) || left.Fingerprint != unusableFingerprint(c.name) ||
+		if hasAccess(left) || left.Fingerprint != control.ImportFingerprint(c.name) ||
 			!strings.Contains(text, "tokens: []") || !strings.Contains(text, "passwords: []") {
 			t.Errorf("%s keeps a login:\n%s", c.name, text)
 		}

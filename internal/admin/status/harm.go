@@ -1,6 +1,10 @@
 package status
 
-import "weida/broker/control"
+import (
+	"encoding/json"
+
+	"weida/broker/control"
+)
 
 // Harm is one way in which a change destroys or weakens something.
 type Harm struct {
@@ -24,6 +28,16 @@ const (
 // Review is the answer to a change with review=1.
 type Review struct {
 	Harms []Harm `json:"harms"`
+}
+
+// Manifests is the body of POST /v1/review.
+type Manifests struct {
+	Items []json.RawMessage `json:"items"` // each as for an apply, with its kind and its name
+}
+
+// Reviews has a Review for each of Manifests.
+type Reviews struct {
+	Items []Review `json:"items"`
 }
 
 // Revocations are secrets that no longer work, the oldest first.

@@ -20,7 +20,7 @@ const (
 
 // userRecord is ClientSpec.Definition. Its permissions have no user.
 type userRecord struct {
-	definitions.Origin
+	control.ClientOrigin
 
 	Tags        Tags         `json:"tags"`
 	Limits      Limits       `json:"limits,omitempty"` // those that are not positive
@@ -33,7 +33,7 @@ type account struct {
 	tags   Tags
 	limits Limits
 	grants map[string]*grant // by the prefix of the host
-	origin definitions.Origin
+	origin control.ClientOrigin
 }
 
 // grant is a user's permission in one virtual host.
@@ -66,6 +66,7 @@ func (s *Store) account(name string) *account {
 	}
 	spec := &u.client.Spec
 	record := decodeRecord[userRecord](spec.Definition)
+	u.origin.SoleHost = record.SoleHost
 	s.splitLists(u)
 	hasRights := len(u.grants) > 0 || spec.Role != control.ClientRole || spec.SeesStatus
 	u.limits = record.Limits
@@ -141,7 +142,7 @@ func (u *account) spec() control.ClientSpec {
 	if before.Limits != nil || limits.Connections > 0 {
 		spec.Limits = &limits
 	}
-	record := userRecord{Origin: u.origin, Tags: append(Tags{}, u.tags...), Limits: maps.Clone(u.limits)}
+	record := userRecord{ClientOrigin: u.origin, Tags: append(Tags{}, u.tags...), Limits: maps.Clone(u.limits)}
 	maps.DeleteFunc(record.Limits, func(_ string, value int64) bool { return value > 0 })
 	hasLists := !u.isLockedOut() && !slices.Contains(u.tags, administrator)
 	for _, prefix := range slices.Sorted(maps.Keys(u.grants)) {

@@ -69,6 +69,26 @@ type BindingID struct{ queue, exchange, id string }
 // IDOf returns a binding's identity.
 func IDOf(b control.Binding) BindingID { return BindingID{b.Queue, b.Exchange, b.ID()} }
 
+// AsStored returns the wanted bindings. One that a stored binding with x-match has replaced takes that one's form.
+func AsStored(wanted []control.Binding, now []status.BindingStatus) []control.Binding {
+	replacing := make(map[BindingID]control.Binding)
+	for _, b := range now {
+		if plain, states := b.WithoutMatch(); states {
+			replacing[IDOf(plain)] = b.Binding
+		}
+	}
+	for _, b := range now {
+		delete(replacing, IDOf(b.Binding))
+	}
+	wanted = slices.Clone(wanted)
+	for i, b := range wanted {
+		if stored, found := replacing[IDOf(b)]; found && !b.Exact {
+			wanted[i].Headers, wanted[i].Types = stored.Headers, stored.Types
+		}
+	}
+	return wanted
+}
+
 // TargetOf returns the kind and the name of a binding's target.
 func TargetOf(b control.Binding) (control.Kind, string) {
 	if b.Exchange != "" {
@@ -93,7 +113,7 @@ func compareBindings(now []status.BindingStatus, wanted []control.Binding) (c bi
 		routes[IDOf(b.Binding)] = b.Routes
 	}
 	listed := make(map[BindingID]bool, len(wanted))
-	for _, b := range wanted {
+	for _, b := range AsStored(wanted, now) {
 		routing, exists := routes[IDOf(b)]
 		if !listed[IDOf(b)] && (!exists || !routing && len(b.CreatedBy) == 0) {
 			c.add = append(c.add, b)

@@ -46,6 +46,10 @@ func review(ctx context.Context, b *binder, all []*adminclient.Manifest, o admin
 	found []Finding, _ error,
 ) {
 	o.DryRun = false
+	together, err := b.reviewTogether(ctx, all, o)
+	if IsUnanswered(err) {
+		return nil, err
+	}
 	for len(all) > 0 {
 		some := make([]*Finding, min(len(all), adminclient.ParallelMax))
 		for i := range some {
@@ -53,7 +57,15 @@ func review(ctx context.Context, b *binder, all []*adminclient.Manifest, o admin
 		}
 		all = all[len(some):]
 		replies := sendBatch(some, func(f *Finding) (_ *adminclient.Resource, err error) {
-			f.Harms, err = b.harmsOf(ctx, f.Manifest, o)
+			harms, isJudged := together[f.Manifest]
+			if !isJudged {
+				harms, err = b.harmsOfSpec(ctx, f.Manifest, o)
+			}
+			if err != nil {
+				return nil, err
+			}
+			ofBindings, err := b.harmsOfBindings(ctx, f.Manifest)
+			f.Harms = slices.Concat(harms, ofBindings)
 			return nil, err
 		})
 		for i, x := range replies {
@@ -73,18 +85,70 @@ func IsUnanswered(err error) bool {
 	return err != nil && (exit.Status(err) != exit.Refused || adminclient.HasCode(err, wire.NotCommitted))
 }
 
-func (b *binder) harmsOf(ctx context.Context, whole *adminclient.Manifest, o adminclient.ChangeOptions) (
-	harms []status.Harm, err error,
+// reviewTogether judges each spec after those that are sent before it, if that can matter. A node of 0.7.0 refuses
+// that, and so does any node for a caller without the role admin.
+func (b *binder) reviewTogether(ctx context.Context, all []*adminclient.Manifest, o adminclient.ChangeOptions) (
+	map[*adminclient.Manifest][]status.Harm, error,
 ) {
-	m, wanted := splitBindings(whole)
-	if m.Password != nil {
-		if m, err = passwords.Hashed(ctx, b.api, m); err != nil {
+	harms := make(map[*adminclient.Manifest][]status.Harm)
+	if o.Expected != nil || !interact(all) {
+		return harms, nil
+	}
+	all = slices.Concat(inRounds(ctx, b.api, all)...)
+	specs := make([]*adminclient.Manifest, len(all))
+	for i, m := range all {
+		var err error
+		if specs[i], err = b.specOf(ctx, m); err != nil {
 			return nil, err
 		}
 	}
-	harms, err = b.api.ReviewApply(ctx, m, o)
-	if err != nil || wanted == nil || wanted.keepOthers || b.keeps {
-		return harms, err
+	reviews, err := b.api.ReviewAll(ctx, specs, o)
+	for i, r := range reviews {
+		harms[all[i]] = r.Harms
+	}
+	return harms, err
+}
+
+// interact reports whether one manifest can change the harms of another. A policy gives values to queues and exchanges.
+// Clients share bindings, and can pass a secret on. A resource may be repeated.
+func interact(all []*adminclient.Manifest) bool {
+	seen := make(map[string]bool)
+	for _, m := range all {
+		id := wording.Resource(m.Kind, m.Name)
+		if m.Kind == control.KindClient {
+			id = string(m.Kind)
+		}
+		if seen[id] || m.Kind == control.KindDefinition {
+			return len(all) > 1
+		}
+		seen[id] = true
+	}
+	return false
+}
+
+// specOf returns a manifest as the node takes it.
+func (b *binder) specOf(ctx context.Context, whole *adminclient.Manifest) (*adminclient.Manifest, error) {
+	m, _ := splitBindings(whole)
+	if m.Password != nil {
+		return passwords.Hashed(ctx, b.api, m)
+	}
+	return m, nil
+}
+
+func (b *binder) harmsOfSpec(ctx context.Context, whole *adminclient.Manifest, o adminclient.ChangeOptions) (
+	[]status.Harm, error,
+) {
+	m, err := b.specOf(ctx, whole)
+	if err != nil {
+		return nil, err
+	}
+	return b.api.ReviewApply(ctx, m, o)
+}
+
+func (b *binder) harmsOfBindings(ctx context.Context, m *adminclient.Manifest) (harms []status.Harm, _ error) {
+	_, wanted := splitBindings(m)
+	if wanted == nil || wanted.keepOthers || b.keeps {
+		return nil, nil
 	}
 	now, err := b.api.Bindings(ctx, m.Name, adminclient.ListOptions{Current: true})
 	for _, text := range unlisted(m.Name, compareBindings(now, wanted.list).remove) {

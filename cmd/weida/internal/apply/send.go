@@ -2,7 +2,6 @@
 package apply
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -49,13 +48,31 @@ func send(ctx context.Context, b *binder, all []*adminclient.Manifest, verb cont
 		}
 		return report(m, x.item, x.err)
 	}
+	for _, round := range inRounds(ctx, b.api, all) {
+		if !sendRound(ctx, b, round, verb, o, show) {
+			break
+		}
+	}
+	return applied
+}
+
+// sendRound sends specs and then their bindings. It reports whether the command goes on.
+func sendRound(ctx context.Context, b *binder, all []*adminclient.Manifest, verb control.Verb,
+	o adminclient.ChangeOptions, report func(*adminclient.Manifest, reply) bool,
+) bool {
+	goOn := true
+	show := func(m *adminclient.Manifest, x reply) bool {
+		accepted := report(m, x)
+		goOn = goOn && accepted
+		return accepted
+	}
 	type unboundExchange struct {
 		manifest *adminclient.Manifest
 		item     *adminclient.Resource
 		bindings *wantedBindings
 	}
 	var unbound []unboundExchange
-	sendSpecs(ctx, b.api, targetsFirst(definitionsFirst(all)), verb, o, func(m *adminclient.Manifest, x reply) bool {
+	sendSpecs(ctx, b.api, all, verb, o, func(m *adminclient.Manifest, x reply) bool {
 		if m.Kind == control.KindExchange && x.item != nil {
 			meta := &x.item.Metadata // the status of a dry run does not say whether the exchange is new
 			x.item.Created = x.item.Changed && meta.Generation <= 1 && meta.UID == meta.ResourceVersion
@@ -66,6 +83,7 @@ func send(ctx context.Context, b *binder, all []*adminclient.Manifest, verb cont
 		}
 		if m.Kind == control.KindDefinition && x.err != nil && !o.DryRun && verb == control.Apply {
 			show(m, reply{err: fmt.Errorf("%w; no queue or exchange was applied, because they may need it", x.err)})
+			goOn = false
 			return false
 		}
 		return show(m, x)
@@ -75,54 +93,7 @@ func send(ctx context.Context, b *binder, all []*adminclient.Manifest, verb cont
 			break
 		}
 	}
-	return applied
-}
-
-// definitionsFirst lets queues and exchanges find the policies that come with them.
-func definitionsFirst(all []*adminclient.Manifest) []*adminclient.Manifest {
-	var definitions, others []*adminclient.Manifest
-	for _, m := range all {
-		if m.Kind == control.KindDefinition {
-			definitions = append(definitions, m)
-		} else {
-			others = append(others, m)
-		}
-	}
-	return append(definitions, others...)
-}
-
-// targetsFirst moves a dead-letter queue with one replica before a queue that names it and states no replicas. That
-// queue would otherwise get three, and its dead-letter queue would be refused as too weak.
-func targetsFirst(all []*adminclient.Manifest) (sorted []*adminclient.Manifest) {
-	specs, byName := make(map[*adminclient.Manifest]*control.QueueSpec), make(map[string]*adminclient.Manifest)
-	for _, m := range slices.Backward(all) {
-		if spec := new(control.QueueSpec); m.Kind == control.KindQueue && json.Unmarshal(m.Spec, spec) == nil {
-			specs[m] = spec
-			byName[m.Name] = m
-		}
-	}
-	placed := make(map[*adminclient.Manifest]bool)
-	for _, m := range all {
-		chain := []*adminclient.Manifest{m}
-		for spec := specs[m]; spec != nil && spec.Replicas == 0 && len(spec.Placement.Nodes) == 0; {
-			next := byName[spec.Delivery.DeadLetterQueue]
-			if next == nil || slices.Contains(chain, next) {
-				break
-			}
-			chain = append(chain, next)
-			spec = specs[next]
-		}
-		if end := specs[chain[len(chain)-1]]; end == nil || cmp.Or(end.Replicas, len(end.Placement.Nodes)) != 1 {
-			chain = chain[:1]
-		}
-		for _, one := range slices.Backward(chain) {
-			if !placed[one] {
-				placed[one] = true
-				sorted = append(sorted, one)
-			}
-		}
-	}
-	return sorted
+	return goOn && ctx.Err() == nil
 }
 
 // consentOf returns the context for the requests of a manifest.
@@ -198,9 +169,9 @@ const (
 
 // batchSize returns how many manifests from index from can be sent in parallel. A batch has one kind, because a
 // connector needs its queue, and no repeated name. It does not have a queue together with its dead-letter queue, whose
-// replicas it may follow.
+// replicas it may follow. Policies are sent one by one, because their order matters.
 func batchSize(all []*adminclient.Manifest, from int) int {
-	if from < sequentialFirst {
+	if from < sequentialFirst || isPolicy(all[from]) {
 		return 1
 	}
 	next := all[from:min(from+adminclient.ParallelMax, len(all))]
@@ -209,7 +180,10 @@ func batchSize(all []*adminclient.Manifest, from int) int {
 		var spec control.QueueSpec
 		follows := m.Kind == control.KindQueue && json.Unmarshal(m.Spec, &spec) == nil && spec.Replicas == 0
 		isTarget := func(o *adminclient.Manifest) bool { return follows && o.Name == spec.Delivery.DeadLetterQueue }
-		if m.Kind != next[0].Kind || slices.ContainsFunc(next[:n], sameName) || slices.ContainsFunc(next[:n], isTarget) {
+		if isPolicy(m) || m.Kind != next[0].Kind {
+			return n
+		}
+		if slices.ContainsFunc(next[:n], sameName) || slices.ContainsFunc(next[:n], isTarget) {
 			return n
 		}
 	}

@@ -15,6 +15,9 @@ import (
 // AtStart applies manifests, and waits until their queues are ready. It keeps the bindings of applications. It changes
 // nothing if a manifest has harms, unless ctx has the consent to them.
 func AtStart(ctx context.Context, a *adminclient.Client, all []*adminclient.Manifest, log io.Writer) (err error) {
+	if all, err = Convert(ctx, a, all); err != nil {
+		return err
+	}
 	if !adminclient.HasConsent(ctx) {
 		found, err := ReviewKeepingBindings(ctx, a, all)
 		if err != nil {

@@ -81,6 +81,7 @@ func (p *restorePlanner) checkExchange(ctx context.Context, s *restoreStep) erro
 	for _, b := range list {
 		exists[apply.IDOf(b.Binding)] = true
 	}
+	s.bindings = apply.AsStored(s.bindings, list)
 	s.bindings = slices.DeleteFunc(s.bindings, func(b control.Binding) bool { return exists[apply.IDOf(b)] })
 	return err
 }

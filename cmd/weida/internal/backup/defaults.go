@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 
+	"weida/broker/control"
 	"weida/internal/admin/adminclient"
 	"weida/internal/cluster/feature"
 )
@@ -11,11 +12,13 @@ import (
 // A restored queue takes no defaults. It keeps the record of those that it has taken, so that it follows them later.
 
 // defaultsOf returns the status.defaults of a queue, or nil.
-func defaultsOf(it *adminclient.Resource) json.RawMessage {
-	if it.Status.Defaults == nil {
+func defaultsOf(it *adminclient.Resource) json.RawMessage { return encodeDefaults(it.Status.Defaults) }
+
+func encodeDefaults(taken *control.TakenDefaults) json.RawMessage {
+	if taken == nil {
 		return nil
 	}
-	encoded, _ := json.Marshal(it.Status.Defaults) // strings can always be encoded
+	encoded, _ := json.Marshal(taken) // strings can always be encoded
 	return encoded
 }
 

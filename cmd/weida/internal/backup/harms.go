@@ -47,10 +47,11 @@ func (r *restoreRun) remember(ctx context.Context, list []archive.Revocation) er
 func (p *restorePlanner) review(ctx context.Context, steps []*restoreStep) (kept []*restoreStep, _ error) {
 	isSecret := func(h status.Harm) bool { return h.Kind == status.HarmSecret }
 	reviewed := []control.Kind{control.KindClient, control.KindIssuer, control.KindDefinition}
+	together := p.reviewDefinitions(ctx, steps)
 	for _, s := range steps {
-		var harms []status.Harm
+		harms, isJudged := together[s]
 		var err error
-		if s.existing == nil && slices.Contains(reviewed, s.manifest.Kind) {
+		if !isJudged && s.existing == nil && slices.Contains(reviewed, s.manifest.Kind) {
 			harms, err = p.api.ReviewApply(ctx, s.manifest, adminclient.ChangeOptions{})
 		}
 		if apply.IsUnanswered(err) {
@@ -68,6 +69,34 @@ func (p *restorePlanner) review(ctx context.Context, steps []*restoreStep) (kept
 		kept = append(kept, s)
 	}
 	return kept, nil
+}
+
+// reviewDefinitions sorts the new definitions among the steps, and judges each after those before it. It returns
+// nothing if the node cannot do that.
+func (p *restorePlanner) reviewDefinitions(ctx context.Context, steps []*restoreStep) map[*restoreStep][]status.Harm {
+	var places []int
+	var all []*adminclient.Manifest
+	stepOf := make(map[*adminclient.Manifest]*restoreStep)
+	for i, s := range steps {
+		if s.existing == nil && s.manifest.Kind == control.KindDefinition {
+			places = append(places, i)
+			all = append(all, s.manifest)
+			stepOf[s.manifest] = s
+		}
+	}
+	if len(all) < 2 {
+		return nil
+	}
+	apply.SortDefinitions(all)
+	for i, m := range all {
+		steps[places[i]] = stepOf[m]
+	}
+	harms := make(map[*restoreStep][]status.Harm)
+	reviews, _ := p.api.ReviewAll(ctx, all, adminclient.ChangeOptions{})
+	for i, r := range reviews {
+		harms[stepOf[all[i]]] = r.Harms
+	}
+	return harms
 }
 
 // consent asks before steps that have harms.

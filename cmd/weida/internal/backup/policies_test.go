@@ -7,6 +7,7 @@ import (
 
 	"weida/broker/control"
 	"weida/cmd/weida/internal/archive"
+	"weida/internal/lists"
 	"weida/internal/testbed/virtual"
 )
 
@@ -65,6 +66,30 @@ func TestRestoreExpiresNoMessageThatAPolicyHasSpared(t *testing.T) {
 			}
 			succeed(t, d.Accept(c.Ctx))
 			c.Until("the later message has expired", func() bool { return c.Live("q").Expired == 1 })
+		}
+	})
+}
+
+func TestRestoreConvertsImportedDefaults(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		source, target := startTestCluster(t, 1), startTestCluster(t, 1)
+		source.MakeQueue("ttl.late", control.QueueSpec{Delivery: control.DeliveryPolicy{TTL: control.Duration(600e9)}})
+		contents := source.backUpAll() // with what release 0.7.0 has added
+		isLate := func(q *archive.Queue) bool { return q.Name == "ttl.late" }
+		lists.First(contents.Queues, isLate).Defaults = []byte(`{"from":"ttl","fields":["delivery.ttl"]}`)
+		contents.Resources = []archive.Resource{
+			{Kind: "QueueDefaults", Name: "ttl", Spec: []byte(`{"match":"ttl*","queue":{"delivery":{"ttl":"10m"}}}`)},
+			{Kind: "Definition", Name: "imported-defaults:ttl", Spec: []byte(`{"type":"imported-defaults","name":"ttl",
+				"virtualHost":"/","value":"{\"policies\":[{\"name\":\"ttl\"}],\"digest\":\"a3cc929cc8a04a48\"}"}`)},
+		}
+		target.restoreAll(contents)
+		if q := target.Queue("ttl.late"); q.Spec.Delivery.TTL == 0 || len(target.Nodes[0].Registry().QueueDefaults) > 0 {
+			t.Errorf("the queue has %+v, or the defaults are back", q.Spec)
+		}
+		target.Change(control.Mutation{Verb: control.Delete, Kind: control.KindDefinition, Name: "policy:/:ttl"})
+		if q := target.Queue("ttl.late"); q.Spec.Delivery.TTL != 0 {
+			t.Errorf("without its policy, the queue has %+v", q.Spec)
 		}
 	})
 }

@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"time"
 
 	"weida/broker/client"
 	"weida/broker/connector"
@@ -107,6 +106,9 @@ func (r *restoreRun) plan(ctx context.Context, b *archive.Backup) ([]*restoreSte
 		return nil, err
 	}
 	r.skipServerNamed(b)
+	if err := r.convert(ctx, b); err != nil {
+		return nil, err
+	}
 	var steps, last []*restoreStep
 	for _, q := range b.Queues {
 		steps = append(steps, p.step(q.Resource, q))
@@ -162,7 +164,7 @@ func (p *restorePlanner) survey(ctx context.Context) error {
 		}
 		p.quotas = p.quotas || (k.Kind == control.KindQuota && len(items) > 0)
 	}
-	cluster, err := p.settledStatus(ctx)
+	cluster, err := p.api.SettledCluster(ctx)
 	if err != nil {
 		return err
 	}
@@ -180,20 +182,6 @@ func (p *restorePlanner) survey(ctx context.Context) error {
 		}
 	}
 	return nil
-}
-
-// settledStatus returns the cluster's status. A new cluster raises its version just after its start, so settledStatus
-// waits briefly while no node holds the version back.
-func (p *restorePlanner) settledStatus(ctx context.Context) (cluster *adminclient.Cluster, err error) {
-	deadline := time.Now().Add(2 * time.Second)
-	err = adminclient.Poll(ctx, func() (bool, error) {
-		if cluster, err = p.api.Cluster(ctx); err != nil {
-			return true, err
-		}
-		v := &cluster.ClusterVersion
-		return v.Current >= v.Target || len(v.HeldBackBy) > 0 || time.Now().After(deadline), nil
-	})
-	return cluster, err
 }
 
 func (p *restorePlanner) step(r archive.Resource, q *archive.Queue) *restoreStep {

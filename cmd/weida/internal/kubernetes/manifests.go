@@ -74,6 +74,9 @@ func (r *Release) tryManifests(ctx context.Context, all []*adminclient.Manifest,
 	if c.ClusterVersion.Current < control.MaxClusterVersion {
 		return r.checkHarm(ctx, api, all, nil)
 	}
+	if all, err = apply.Convert(ctx, api, all); err != nil {
+		return err
+	}
 	found, err := apply.ReviewKeepingBindings(ctx, api, all)
 	if err != nil {
 		return err
@@ -203,6 +206,9 @@ func (r *Release) applyManifests(ctx context.Context) error {
 		return err
 	}
 	defer api.Close()
+	if all, err = apply.Convert(ctx, api, all); err != nil {
+		return err
+	}
 	found, err := apply.ReviewKeepingBindings(ctx, api, all)
 	if err == nil {
 		err = r.checkHarm(ctx, api, all, found)
