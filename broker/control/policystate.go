@@ -41,7 +41,11 @@ func (s *State) addPolicies(q *Queue) {
 	if !s.computesPolicies() || q.Metadata.DeletionTimestamp != 0 {
 		return
 	}
-	if spec := s.policies.queue(q, true); spec.Policies != q.Spec.Policies {
+	s.setEffective(q, s.policies.queue(q, true))
+}
+
+func (s *State) setEffective(q *Queue, spec QueueSpec) {
+	if spec.Policies != q.Spec.Policies {
 		insert(&s.declared, q.Metadata.UID, q.Spec)
 		s.setSpec(q, spec)
 	}

@@ -66,6 +66,50 @@ type conversion struct {
 	claims   map[policyScope]map[term]claim
 	imported map[string]map[string]owners // by the name of imported QueueDefaults, and by ApplyTo
 	at       int64                        // the creation of the newest resource, because a Raise has no time
+
+	// Thousands of queues have few shapes, so these keep what is computed for each.
+	records   map[string]PolicyRecord
+	declares  map[shape]converted
+	effective map[shape]QueueSpec
+}
+
+// shape is all that the conversion of a queue's spec depends on.
+type shape struct {
+	prefix, spec string
+	defaults     *QueueDefaults
+	policies     matched
+}
+
+func shapeOf(q *Queue) shape {
+	b := new(q.taken()).append(q.Spec.Delivery.append(appendQueueSpec(nil, &q.Spec)))
+	for _, f := range queueFields {
+		b = appendText(b, string(f.append(nil, &q.Spec)))
+	}
+	return shape{prefix: q.prefix(), spec: string(b)}
+}
+
+// cached returns the value of a key, which it computes the first time.
+func cached[K comparable, V any](cache *map[K]V, key K, compute func() V) V {
+	v, found := (*cache)[key]
+	if !found {
+		v = compute()
+		insert(cache, key, v)
+	}
+	return v
+}
+
+func (c *conversion) recordOf(q *Queue) PolicyRecord {
+	return cached(&c.records, q.Spec.Policies, q.Spec.PolicyRecord)
+}
+
+// addPolicies is State.addPolicies.
+func (c *conversion) addPolicies(q *Queue) {
+	if routing.IsReplyQueue(q.Metadata.Name) {
+		return
+	}
+	key := shapeOf(q)
+	key.policies = c.policies.match(q.Spec.declaredType(), key.prefix, q.Metadata.Name)
+	c.setEffective(q, cached(&c.effective, key, func() QueueSpec { return c.policies.queue(q, true) }))
 }
 
 // convertPolicies follows the rise to feature.ComputedPolicies. It returns the uids of the queues that it changes.
@@ -89,14 +133,14 @@ func (s *State) convertPolicies() (changed []uint64) {
 	c.dropDefaults()
 	for _, q := range queues {
 		was := before[q.Metadata.UID]
-		if record := was.Spec.PolicyRecord(); record.Absent.Definition != nil {
+		if record := c.recordOf(&was); record.Absent.Definition != nil {
 			s.listQueue(q, &record, c.at)
 		}
 		if !q.Spec.Delivery.KeepsDeadLetters() {
 			q.Status.SetBy = ""
 			delete(s.otherSetters, q.Metadata.UID)
 		}
-		s.addPolicies(q)
+		c.addPolicies(q)
 		if s.noteChange(q, &was) {
 			changed = append(changed, q.Metadata.UID)
 		}
@@ -152,7 +196,11 @@ func (c *conversion) claimDefaults(queues []*Queue) {
 	known := make(map[string][]namedPolicy) // by prefix
 	seen := make(map[string]bool)
 	for _, q := range queues {
-		for _, p := range q.Spec.PolicyRecord().Imported {
+		if seen[q.prefix()+q.Spec.Policies] {
+			continue
+		}
+		seen[q.prefix()+q.Spec.Policies] = true
+		for _, p := range c.recordOf(q).Imported {
 			if key := q.prefix() + jsonText(p); !seen[key] {
 				seen[key] = true
 				known[q.prefix()] = append(known[q.prefix()], p)
@@ -226,46 +274,62 @@ func ownersOfDefaults(d *QueueDefaults, kind, prefix string, named, known []name
 	return ownersOf([]namedPolicy{{named[0].Name, own == "", values}}, kind, prefix)
 }
 
-// convertQueue gives a queue its declared spec, and claims its name.
-func (c *conversion) convertQueue(q *Queue) {
-	record, prefix, name, kind := q.Spec.PolicyRecord(), q.prefix(), q.Metadata.Name, q.Spec.declaredType()
-	defaults := c.defaults.matching(name)
+// converted is what a queue's spec becomes, whatever its name.
+type converted struct {
+	declared Queue // beside stored policies
+	// claimed is the queue under its imported policies, which are owners. keepsValues says that they give it its values.
+	claimed     Queue
+	owners      owners
+	keepsValues bool
+}
+
+func (c *conversion) convertSpec(q *Queue, defaults *QueueDefaults) converted {
 	declared := q.withoutPolicies(func(o *option, earlier *QueueSpec) bool {
 		return defaults != nil && o.same(earlier, new(defaults.Spec.valuesFor(earlier)))
 	})
 	if declared.Status.Defaults != q.Status.Defaults {
 		declared.Status.Defaults.From = cmp.Or(declared.Status.Defaults.From, defaults.Metadata.Name)
 	}
+	claimed, kind := declared, q.Spec.declaredType()
+	o := ownersOf(c.recordOf(q).Imported, kind, q.prefix())
+	if ofDefaults := c.imported[q.taken().From]; ofDefaults != nil {
+		claimed.Spec = declared.OwnSpec()
+		claimed.Spec.VirtualHost = q.Spec.VirtualHost
+		claimed.Status.Defaults = &TakenDefaults{Kept: q.taken().Kept}
+		o = cmp.Or(o, ofDefaults[targetOf(kind)])
+	}
+	spec, _ := claimed.under(o.definition())
+	differs := func(one option) bool { return !one.same(&spec, &q.Spec) }
+	return converted{declared, claimed, o, !slices.ContainsFunc(optionsOf(&spec), differs)}
+}
+
+// convertQueue gives a queue its declared spec, and claims its name.
+func (c *conversion) convertQueue(q *Queue) {
+	prefix, name, key := q.prefix(), q.Metadata.Name, shapeOf(q)
+	key.defaults = c.defaults.matching(name)
+	spec := cached(&c.declares, key, func() converted { return c.convertSpec(q, key.defaults) })
+	declared := spec.declared
 	if len(c.policies.byPrefix[prefix]) > 0 {
-		if c.isDeclarableInside(prefix, name) && c.policies.match(kind, prefix, name) != (matched{}) {
+		if c.isDeclarableInside(prefix, name) && c.policies.match(q.Spec.declaredType(), prefix, name) != (matched{}) {
 			declared.Spec = *Mutation{Queue: &declared.Spec}.Exempt().Queue
 		}
-	} else if record.Absent.Definition == nil {
-		declared = c.claimQueue(q, declared, ownersOf(record.Imported, kind, prefix))
+	} else if c.recordOf(q).Absent.Definition == nil {
+		declared = c.claimQueue(q, spec)
 	}
 	c.setSpec(q, declared.Spec)
 	q.Status.Defaults = declared.Status.Defaults.clone()
 }
 
 // claimQueue claims the name of a queue in a virtual host without stored policies, and returns the queue's declare.
-func (c *conversion) claimQueue(q *Queue, declared Queue, o owners) Queue {
-	prefix, kind := q.prefix(), q.Spec.declaredType()
-	if ofDefaults := c.imported[q.taken().From]; ofDefaults != nil {
-		declared.Spec = declared.OwnSpec()
-		declared.Spec.VirtualHost = q.Spec.VirtualHost
-		declared.Status.Defaults = &TakenDefaults{Kept: q.taken().Kept}
-		o = cmp.Or(o, ofDefaults[targetOf(kind)])
-	}
-	spec, _ := declared.under(o.definition())
-	differs := func(one option) bool { return !one.same(&spec, &q.Spec) }
+func (c *conversion) claimQueue(q *Queue, spec converted) Queue {
+	prefix, declared, o := q.prefix(), spec.claimed, spec.owners
 	isForeign := (o != owners{} && cmp.Or(o[0], o[1]).prefix != prefix) || c.policies.inOtherHost(prefix, q.Metadata.Name)
-	if isForeign || slices.ContainsFunc(optionsOf(&spec), differs) {
-		policies := declared.Spec.Policies
+	if isForeign || !spec.keepsValues {
 		declared, o = *q, owners{}
-		declared.Spec.Policies = policies
+		declared.Spec.Policies = spec.claimed.Spec.Policies
 	}
 	if isLasting := !q.Spec.IsExclusive() && !q.Spec.Lifetime.AutoDelete; o != (owners{}) || isLasting {
-		c.claim(prefix, kind, term{q.Metadata.Name[len(prefix):], true}, o, "")
+		c.claim(prefix, q.Spec.declaredType(), term{q.Metadata.Name[len(prefix):], true}, o, "")
 	}
 	return declared
 }

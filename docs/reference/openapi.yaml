@@ -2224,6 +2224,11 @@ paths:
         description: 1 passes the bindings, dead-letter routes and connectors that would stop to the caller, and 0 lets them stop; a deletion without it passes all but the connectors
         schema:
           type: string
+      - name: delete
+        in: query
+        description: 1 judges the deletion of the resources instead
+        schema:
+          type: string
       - name: X-Weida
         in: header
         required: true
