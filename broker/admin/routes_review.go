@@ -107,6 +107,8 @@ func judgeAndApply(m control.Mutation, fate harm.Fate, facts harm.Facts) []statu
 	m.At = time.Now().UnixMilli()
 	harms := harm.Judge(harm.Change{Mutation: &m, Dependents: fate}, facts).Harms
 	m.CutHistory = m.Queue != nil && slices.ContainsFunc(harms, cutsHistory)
-	state.Apply(state.Version()+1, control.Command{Mutation: &m}) // the apply reports a refusal
+	if res := state.Apply(state.Version()+1, control.Command{Mutation: &m}); res.Err != nil && m.Definition != nil {
+		return nil // the apply reports that. The refusal of a queue may end with a later manifest.
+	}
 	return harms
 }

@@ -160,9 +160,15 @@ func reroutedBy(ctx context.Context, a *adminclient.Client, all []*adminclient.M
 				present[m.Kind][it.Metadata.Name] = routeOf(m.Kind, it.Spec)
 			}
 		}
-		if was, exists := present[m.Kind][m.Name]; exists && was != wanted {
-			rerouted[wording.Resource(m.Kind, m.Name)] = []string{wanted.deadLetters, wanted.alternate}
+		if was, exists := present[m.Kind][m.Name]; !exists || was == wanted {
+			continue
 		}
+		if isPolicy(m) {
+			if _, err := a.Apply(ctx, m, adminclient.ChangeOptions{DryRun: true}); err != nil {
+				continue // its refusal must come before the queues that need it
+			}
+		}
+		rerouted[wording.Resource(m.Kind, m.Name)] = []string{wanted.deadLetters, wanted.alternate}
 	}
 	return rerouted
 }
