@@ -50,6 +50,7 @@ func (s *resourceRoutes) judgeMutation(c *httpapi.Call, m control.Mutation, dry 
 	j.needConsent = harmsToConsent(v.Harms, m.CutHistory)
 	j.CutHistory = m.CutHistory || slices.ContainsFunc(v.Harms, cutsHistory) // the registry refuses a cut without it
 	j.warnings = append(v.Sentences(), s.declareWarnings(&complete)...)
+	j.warnings = append(j.warnings, s.overruledValues(&complete)...)
 	if m.Client != nil && !m.Client.Equal(*complete.Client) {
 		notice = "it is an imported user, so a prefix such as shop* is stored as shop*@/; write HOST/* for another " +
 			"virtual host"
@@ -95,6 +96,17 @@ func (s *resourceRoutes) resolveQueue(c *httpapi.Call, m *control.Mutation) (not
 		}
 	})
 	return notice, nil
+}
+
+// overruledValues names the values of a manifest that a policy replaces. An import has named those of a new queue.
+func (s *resourceRoutes) overruledValues(m *control.Mutation) (sentences []string) {
+	s.node.ReadState(func(state *control.State) {
+		if before, exists := state.Queue(m.Name); m.Queue != nil && (exists || m.Queue.DeclaredArguments == "") {
+			after := control.Queue{Metadata: control.Metadata{Name: m.Name}, Spec: *m.Queue}
+			sentences = after.OverruledValues(&before.Spec)
+		}
+	})
+	return sentences
 }
 
 // declareWarnings names the arguments that an AMQP declare may no longer state after a mutation.

@@ -1,6 +1,7 @@
 package control
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
@@ -20,6 +21,8 @@ import (
 const (
 	// listedPriority keeps the names of such a policy from others until it is replaced.
 	listedPriority = 1000
+	// FallbackPriority is that of such a policy if it comes from a file. The cluster's own policies win over it.
+	FallbackPriority = -listedPriority
 	// listedPatternMax limits the JSON of such a pattern, in bytes.
 	listedPatternMax = 8000
 )
@@ -118,21 +121,82 @@ func listingOf(p namedPolicy, kind, prefix string) listing {
 	return listing{prefix, p.Name, targetOf(kind), p.Operator, jsonText(keys)}
 }
 
-// listQueue lets a declared queue keep the values of the policies in a record that its virtual host lacks.
-func (s *State) listQueue(q *Queue, record *PolicyRecord, at int64) {
-	for _, p := range record.namedPolicies() {
-		if p.Name != "" && q.takesPolicies() {
-			s.listName(p, q.Spec.declaredType(), q.prefix(), q.Metadata.Name, at)
+// listedName is the name of a queue or an exchange whose record has the values of policies.
+type listedName struct {
+	kind, prefix, name string
+	policies           []namedPolicy
+	imported           bool // by release 0.7.0
+}
+
+func (q *Queue) listedName(record *PolicyRecord) listedName {
+	counts := func(p namedPolicy) bool { return p.Name != "" && q.takesPolicies() }
+	policies := lists.Filter(record.namedPolicies(), counts)
+	return listedName{q.Spec.declaredType(), q.prefix(), q.Metadata.Name, policies, len(record.Imported) > 0}
+}
+
+func (s *ExchangeSpec) listedName(name string, record *exchangeRecord) listedName {
+	n := listedName{typeExchange, routing.PrefixIn(name, s.VirtualHost), name, nil, record.Imported != ""}
+	if record.Alternate != "" {
+		n.policies = []namedPolicy{record.namedPolicy()}
+	}
+	return n
+}
+
+// is reports whether a policy, which may be nil, has a name or is a part of the one that has it.
+func (p *Policy) is(name string) bool { return p != nil && (p.Name == name || p.Value.PartOf == name) }
+
+// missing returns those policies of a name that nobody has written, and that do not match it yet.
+func (s *State) missing(n listedName) []namedPolicy {
+	matches := s.policies.match(n.kind, n.prefix, n.name)
+	return lists.Filter(n.policies, func(p namedPolicy) bool {
+		isWritten := func(other *Policy) bool {
+			return other.Name == p.Name && other.Operator == p.Operator && other.Value.PartOf == ""
 		}
+		return listingOf(p, n.kind, n.prefix) != (listing{}) && !(*matches.slot(p.Operator)).is(p.Name) &&
+			!slices.ContainsFunc(s.policies.byPrefix[n.prefix], isWritten)
+	})
+}
+
+// unreplaced is missing without those whose place a policy of the cluster takes. The name of an import wins over a
+// converted prefix.
+func (s *State) unreplaced(n listedName) []namedPolicy {
+	matches := s.policies.match(n.kind, n.prefix, n.name)
+	counts := func(p *Policy) bool { return p != nil && (!n.imported || p.Value.PartOf == "") }
+	return slices.DeleteFunc(s.missing(n), func(p namedPolicy) bool {
+		return counts(matches.policy) || (p.Operator && counts(matches.operator))
+	})
+}
+
+// listUnreplaced lets the name of a mutation keep the values of the policies that its virtual host lacks.
+func (s *State) listUnreplaced(n listedName, at int64) {
+	priority := int64(FallbackPriority)
+	if n.imported {
+		priority = listedPriority + 1
+	}
+	for _, p := range s.unreplaced(n) {
+		s.listName(p, n, priority, at)
 	}
 }
 
-// listExchange is listQueue for an exchange.
-func (s *State) listExchange(e *Exchange, record *exchangeRecord, at int64) {
-	if record.Alternate != "" {
-		name := e.Metadata.Name
-		s.listName(record.namedPolicy(), typeExchange, routing.PrefixIn(name, e.Spec.VirtualHost), name, at)
+// listMissing lets a stored name keep its values in the rise of the cluster version, whichever policies match it.
+func (s *State) listMissing(n listedName, at int64) {
+	for _, p := range s.missing(n) {
+		s.listName(p, n, listedPriority+1, at)
 	}
+}
+
+// leavesPolicy reports whether a new name does not get the first policy of its record. It also returns the policy
+// that takes its place, or nil.
+func (s *State) leavesPolicy(n listedName) (instead *Policy, leaves bool) {
+	if len(n.policies) == 0 || !s.computesPolicies() {
+		return nil, false
+	}
+	first, matches := n.policies[0], s.policies.match(n.kind, n.prefix, n.name)
+	isFirst := func(p namedPolicy) bool { return p.Operator == first.Operator }
+	if (*matches.slot(first.Operator)).is(first.Name) || slices.ContainsFunc(s.unreplaced(n), isFirst) {
+		return nil, false
+	}
+	return cmp.Or(matches.policy, *matches.slot(first.Operator)), true
 }
 
 func (r *exchangeRecord) namedPolicy() namedPolicy {
@@ -141,20 +205,10 @@ func (r *exchangeRecord) namedPolicy() namedPolicy {
 	return p
 }
 
-// listName adds a full name to a part of a policy, unless somebody has written that policy or a part has the name.
-func (s *State) listName(p namedPolicy, kind, prefix, name string, at int64) {
-	l := listingOf(p, kind, prefix)
-	isWritten := func(other *Policy) bool {
-		return other.Name == p.Name && other.Operator == p.Operator && other.Value.PartOf == ""
-	}
-	policies := s.policies.match(kind, prefix, name)
-	winner := *policies.slot(p.Operator)
-	isListed := winner != nil && (winner.Name == p.Name || winner.Value.PartOf == p.Name)
-	if l == (listing{}) || isListed || slices.ContainsFunc(s.policies.byPrefix[prefix], isWritten) {
-		return
-	}
-	const start, priority = "^(?:", listedPriority + 1 // a name wins over a listed prefix
-	term := regexp.QuoteMeta(name[len(prefix):]) + "$"
+// listName adds a name to a part of a policy.
+func (s *State) listName(p namedPolicy, n listedName, priority, at int64) {
+	const start = "^(?:"
+	l, term := listingOf(p, n.kind, n.prefix), regexp.QuoteMeta(n.name[len(n.prefix):])+"$"
 	part, found := lists.Lookup(s.definitions.sorted, func(d Definition) bool {
 		o := s.policies.bySpec[d.Spec]
 		return o != nil && o.Value.Priority == priority && len(d.Spec.Value) < listedPatternMax &&

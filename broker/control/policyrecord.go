@@ -1,7 +1,10 @@
 package control
 
 import (
+	"bytes"
+	"fmt"
 	"maps"
+	"slices"
 	"strings"
 
 	"weida/internal/protocol/routing"
@@ -115,7 +118,10 @@ func (s *State) declareOf(m *Mutation) Queue {
 	if q.Spec.Policies == "" {
 		return q
 	}
-	if old == nil || old.Spec.Policies != q.Spec.Policies {
+	if old == nil {
+		return s.declareOfNew(q)
+	}
+	if old.Spec.Policies != q.Spec.Policies {
 		return q.withoutPolicies(nil)
 	}
 	declared := s.declaredQueue(old).Spec // the record rounds some values
@@ -129,6 +135,39 @@ func (s *State) declareOf(m *Mutation) Queue {
 	}
 	q.Spec.Policies = declared.Policies
 	return q
+}
+
+// declareOfNew returns the declare of a new queue whose spec has a record. If no policy gives it the values of its
+// spec, they are its own. Another policy replaces them, but it ends no dead-letter route.
+func (s *State) declareOfNew(q Queue) Queue {
+	record, declared := q.Spec.PolicyRecord(), q.withoutPolicies(nil)
+	instead, leaves := s.leavesPolicy(q.listedName(&record))
+	for _, o := range optionsOf(&q.Spec) {
+		isRoute := o.keys[0] == keyExchange || o.keys[0] == keyStrategy
+		if leaves && (instead == nil || (isRoute && !instead.Value.Definition.has(keyExchange))) {
+			o.copy(&declared.Spec, &q.Spec)
+		}
+	}
+	return declared
+}
+
+// OverruledValues returns a sentence for each value that a queue states and that its policies replace. It leaves out
+// those that the queue has stated in an earlier spec.
+func (q *Queue) OverruledValues(earlier *QueueSpec) (sentences []string) {
+	record, effective := q.Spec.PolicyRecord(), make(PolicyKeys)
+	for _, o := range optionsOf(&q.Spec) {
+		o.show(&q.Spec, q.prefix(), effective)
+	}
+	own, before := record.Own.ofArguments(), earlier.PolicyRecord().Own.ofArguments()
+	names := strings.TrimSuffix(strings.TrimPrefix(record.Policy+" or "+record.OperatorPolicy, " or "), " or ")
+	for _, key := range slices.Sorted(maps.Keys(own)) {
+		isNew := !bytes.Equal(own[key], before[key])
+		if isNew && effective.has(key) && record.Definition.has(key) && !bytes.Equal(own[key], effective[key]) {
+			sentences = append(sentences, fmt.Sprintf("the policy %s keeps its %s at %s; %s takes effect only once the "+
+				"policy allows it", names, key, effective[key], own[key]))
+		}
+	}
+	return sentences
 }
 
 // exchangeRecord is the field DeclaredArguments of an exchange's spec.

@@ -76,7 +76,7 @@ func (s *State) mutateQueue(m *Mutation) Result {
 		return res
 	}
 	if record := m.Queue.PolicyRecord(); res.Err == nil && (before == nil || len(record.Imported) > 0) {
-		s.listQueue(q, &record, m.At)
+		s.listUnreplaced(q.listedName(&record), m.At)
 	}
 	s.addPolicies(q)
 	if (before == nil || !s.noteChange(q, before)) && res.Changed {
@@ -90,6 +90,12 @@ func (s *State) effectiveExchange(set *policySet, m Mutation) *Mutation {
 	declared := m.Exchange.withoutPolicy(m.Name)
 	if old := s.exchanges.byName[m.Name]; old != nil {
 		declared.DeclaredArguments = cmp.Or(declared.DeclaredArguments, old.Spec.withoutPolicy(m.Name).DeclaredArguments)
+	} else {
+		record := parseJSON[exchangeRecord](m.Exchange.DeclaredArguments)
+		instead, leaves := s.leavesPolicy(m.Exchange.listedName(m.Name, &record))
+		if leaves && (instead == nil || !instead.Value.Definition.has(keyAlternate)) {
+			declared.AlternateExchange = m.Exchange.AlternateExchange
+		}
 	}
 	m.Exchange = new(set.exchange(m.Name, declared))
 	if declared.AlternateExchange == "" { // the route of a policy needs nobody's permissions
@@ -107,7 +113,7 @@ func (s *State) mutateDeclaredExchange(m *Mutation) Result {
 	res := s.mutateExchange(s.effectiveExchange(&s.policies, *m))
 	record := parseJSON[exchangeRecord](m.Exchange.DeclaredArguments)
 	if e := s.exchanges.byName[m.Name]; res.Err == nil && (isNew || record.Imported != "") {
-		s.listExchange(e, &record, m.At)
+		s.listUnreplaced(e.Spec.listedName(m.Name, &record), m.At)
 		res.Changed = s.reviewExchange(e) || res.Changed
 		res.Exchange = new(*e)
 	}

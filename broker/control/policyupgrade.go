@@ -134,7 +134,7 @@ func (s *State) convertPolicies() (changed []uint64) {
 	for _, q := range queues {
 		was := before[q.Metadata.UID]
 		if record := c.recordOf(&was); record.Absent.Definition != nil {
-			s.listQueue(q, &record, c.at)
+			s.listMissing(q.listedName(&record), c.at)
 		}
 		if !q.Spec.Delivery.KeepsDeadLetters() {
 			q.Status.SetBy = ""
@@ -147,7 +147,7 @@ func (s *State) convertPolicies() (changed []uint64) {
 	}
 	for _, e := range s.Exchanges() {
 		if record := parseJSON[exchangeRecord](e.Spec.DeclaredArguments); record.Absent != "" {
-			s.listExchange(&e, &record, c.at)
+			s.listMissing(e.Spec.listedName(e.Metadata.Name, &record), c.at)
 		}
 		s.reviewExchange(s.exchanges.byName[e.Metadata.Name])
 	}

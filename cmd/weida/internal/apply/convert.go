@@ -37,7 +37,8 @@ func Convert(ctx context.Context, a *adminclient.Client, all []*adminclient.Mani
 	var converted []*adminclient.Manifest
 	for _, d := range conversion.Policies {
 		if !slices.ContainsFunc(definitions, func(other control.Definition) bool { return isSamePolicy(&d, &other) }) {
-			converted = append(converted, adminclient.NewManifest(control.KindDefinition, d.Metadata.Name, d.Spec))
+			spec := belowWritten(d.Spec, definitions)
+			converted = append(converted, adminclient.NewManifest(control.KindDefinition, d.Metadata.Name, spec))
 		}
 	}
 	for i, m := range all {
@@ -83,6 +84,21 @@ func computesPolicies(ctx context.Context, a *adminclient.Client) (bool, error) 
 func listOf[T any](ctx context.Context, a *adminclient.Client, kind control.Kind) ([]T, error) {
 	items, _, err := a.ListWith(ctx, kind, adminclient.ListOptions{Current: true})
 	return lists.Map(items, func(it *adminclient.Resource) T { return *adminclient.As[T](it) }), err
+}
+
+// belowWritten returns a converted policy so that it yields to the policies that were written in its virtual host.
+func belowWritten(converted control.DefinitionSpec, definitions []control.Definition) control.DefinitionSpec {
+	isWritten := func(d control.Definition) bool {
+		p, _ := control.ParsePolicy(&d.Spec)
+		return d.Spec.Type == converted.Type && d.Spec.VirtualHost == converted.VirtualHost && p != nil &&
+			p.Value.PartOf == ""
+	}
+	if slices.ContainsFunc(definitions, isWritten) {
+		p, _ := control.ParsePolicy(&converted) // the registry has made it
+		p.Value.Priority = control.FallbackPriority
+		converted.Value = p.Value.String()
+	}
+	return converted
 }
 
 // isSamePolicy reports whether another definition has the name of a converted policy, or is a part of that policy.

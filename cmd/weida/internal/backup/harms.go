@@ -2,6 +2,7 @@ package backup
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
@@ -97,6 +98,36 @@ func (p *restorePlanner) reviewDefinitions(ctx context.Context, steps []*restore
 		harms[stepOf[all[i]]] = r.Harms
 	}
 	return harms
+}
+
+// notePolicies notes the policies of new queues that neither the cluster nor the backup has.
+func (p *restorePlanner) notePolicies(steps []*restoreStep) {
+	known := make(map[string]bool) // by type and name
+	add := func(kind control.Kind, text json.RawMessage) {
+		var spec control.DefinitionSpec
+		if kind == control.KindDefinition && json.Unmarshal(text, &spec) == nil {
+			known[spec.Type+" "+spec.Name] = true
+		}
+	}
+	for _, it := range p.existing {
+		add(it.Kind, it.Spec)
+	}
+	for _, s := range steps {
+		add(s.manifest.Kind, s.manifest.Spec)
+	}
+	for _, s := range steps {
+		var spec control.QueueSpec
+		if s.queue == nil || s.existing != nil || json.Unmarshal(s.manifest.Spec, &spec) != nil {
+			continue
+		}
+		record := spec.PolicyRecord()
+		for i, name := range []string{record.Policy, record.OperatorPolicy} {
+			if typ := control.PolicyType(i == 1); name != "" && !known[typ+" "+name] {
+				s.note("its %s %s is missing; unless another policy matches, the cluster stores it for this name, with a "+
+					"low priority", typ, wording.Word(name))
+			}
+		}
+	}
 }
 
 // consent asks before steps that have harms.

@@ -146,6 +146,7 @@ func (r *restoreRun) plan(ctx context.Context, b *archive.Backup) ([]*restoreSte
 		return nil, exit.With(exit.Refused, errors.Join(obstacles...))
 	}
 	p.noteSetters(steps)
+	p.notePolicies(steps)
 	return steps, nil
 }
 
