@@ -21,6 +21,14 @@ type Password struct {
 	Replaces string `json:"replaces,omitzero"`
 }
 
+// PasswordsOf returns the passwords of a client, and whether it exists. They are shared and must not be changed.
+func (s *State) PasswordsOf(client string) (_ []Password, exists bool) {
+	if c := s.clients.byName[client]; c != nil {
+		return c.Spec.Passwords, true
+	}
+	return nil, false
+}
+
 // wrappedPBKDF2Version is the cluster version that a hash of the kind password.RabbitPBKDF2 needs.
 const wrappedPBKDF2Version = 11
 

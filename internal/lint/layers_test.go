@@ -108,8 +108,9 @@ var layerTable = []layer{
 		"", "os net/http log syscall math/rand",
 	},
 	{
-		"internal/admin/harm", "broker/control internal/admin/status internal/cluster/capacity internal/protocol/routing", "",
-		"os net log syscall math/rand",
+		"internal/admin/harm",
+		"broker/control internal/admin/status internal/cluster/capacity internal/protocol/password internal/protocol/routing",
+		"", "os net log syscall math/rand",
 	},
 	{"cmd/weida/internal/archive", "broker/wire", "", system},
 	{"broker/internal/udp", "internal/host/socket", "golang.org/x/net/ipv4 golang.org/x/sys/unix", "log"},

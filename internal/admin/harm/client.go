@@ -7,6 +7,7 @@ import (
 
 	"weida/broker/control"
 	"weida/internal/admin/status"
+	"weida/internal/protocol/password"
 )
 
 // Fate is what becomes of the bindings, dead-letter routes and connectors that a client may no longer have.
@@ -89,10 +90,38 @@ func (j *judge) secrets(m *control.Mutation) {
 	}
 	if slices.ContainsFunc(spec.Passwords, func(p control.Password) bool { return revoked(p.Hash) }) {
 		j.harm(status.HarmSecret, "a password was revoked, and would work again")
+	} else if slices.ContainsFunc(spec.Passwords, func(p control.Password) bool { return j.mayBeRevoked(m.Name, p) }) {
+		j.harm(status.HarmSecret, "its imported password may be one that was revoked; their hashes cannot be compared")
 	}
 	if len(j.Harms) == 0 && revoked(control.LoginOf(m.Kind, m.Name)) && j.issuerAdmits(m.Name) {
 		j.harm(status.HarmSecret, "it was revoked, and those who log in as it through an issuer would get in again")
 	}
+}
+
+// mayBeRevoked reports whether an import brings a password that the client may have lost under another salt. The other
+// passwords are typed for that client, or the command line has compared them.
+func (j *judge) mayBeRevoked(client string, p control.Password) bool {
+	origin, _ := password.OriginOf(client, p.Hash)
+	now, exists := j.State.PasswordsOf(client)
+	isKept := slices.ContainsFunc(now, func(old control.Password) bool { return old.Hash == p.Hash })
+	// A restore adds the revocations before it creates their clients.
+	isNew := !exists && !j.State.IsRevoked(control.LoginOf(control.KindClient, client))
+	if origin == password.Random || isKept || isNew {
+		return false
+	}
+	// Plain passwords share their salt, so they have been compared. If the last hash came from an import too, somebody
+	// has set the new one in RabbitMQ.
+	trustsOrigin := origin == password.WrappedPlain || slices.ContainsFunc(now, func(old control.Password) bool {
+		was, _ := password.OriginOf(client, old.Hash)
+		return was == password.Wrapped && old.Replaces == ""
+	})
+	return slices.ContainsFunc(j.State.Revocations(), func(r control.Revocation) bool {
+		if r.Name != client {
+			return false
+		}
+		was, isPassword := password.OriginOf(client, r.Secret)
+		return isPassword && (was != origin || !trustsOrigin)
+	})
 }
 
 // hasExpired reports whether a mutation gives a later end to a token whose end has passed. An earlier end is one way to

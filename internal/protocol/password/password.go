@@ -6,6 +6,7 @@
 package password
 
 import (
+	"bytes"
 	"crypto/pbkdf2"
 	"crypto/rand"
 	"crypto/sha256"
@@ -86,7 +87,7 @@ func Wrap(kind Kind, user, rabbitHash string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	name := sha256.Sum256([]byte("weida password\n" + user))
+	name := saltOf(user)
 	return derive(kind, slices.Concat(salt, name[:saltSize-len(salt)]), string(digest))
 }
 
@@ -189,10 +190,37 @@ func WrapPlain(user, password string) (string, error) {
 	if err := Check(password); err != nil {
 		return "", err
 	}
-	name := sha256.Sum256([]byte("weida password\n" + user))
+	name := saltOf(user)
 	input, err := RabbitSHA256.input(name[:saltSize], password)
 	if err != nil {
 		return "", err
 	}
 	return derive(RabbitSHA256, name[:saltSize], input)
+}
+
+// saltOf returns what takes the place of a random salt in the hashes of an import.
+func saltOf(user string) [sha256.Size]byte { return sha256.Sum256([]byte("weida password\n" + user)) }
+
+// Origin says which function has made a hash.
+type Origin int
+
+// The origins.
+const (
+	Random       Origin = iota // Hash or HashAs
+	Wrapped                    // Wrap
+	WrappedPlain               // WrapPlain
+)
+
+// OriginOf returns the origin of a user's hash. ok is false if the text is no hash.
+func OriginOf(user, hash string) (_ Origin, ok bool) {
+	kind, salt, err := parse(hash)
+	switch name := saltOf(user); {
+	case err != nil:
+		return Random, false
+	case bytes.HasPrefix(name[:], salt):
+		return WrappedPlain, true
+	case kind == RabbitPBKDF2 || bytes.HasPrefix(name[:], salt[rabbitSaltSize:]):
+		return Wrapped, true
+	}
+	return Random, true
 }
