@@ -2,12 +2,15 @@ package admin
 
 import (
 	"fmt"
+	"net/http"
 	"slices"
 	"strings"
 	"time"
 
 	"weida/broker/control"
 	"weida/broker/internal/httpapi"
+	"weida/broker/internal/rabbitapi/accounts"
+	"weida/broker/wire"
 	rabbitdefs "weida/internal/admin/definitions"
 	"weida/internal/admin/harm"
 	"weida/internal/admin/status"
@@ -34,6 +37,9 @@ func (s *resourceRoutes) judgeMutation(c *httpapi.Call, m control.Mutation, dry 
 		if err := s.catchUp(c); err != nil {
 			return j, err
 		}
+	}
+	if err := s.refuseProtected(&m); err != nil {
+		return j, err
 	}
 	var notice string
 	if m.Queue != nil {
@@ -66,6 +72,22 @@ func cutsHistory(h status.Harm) bool { return h.Kind == status.HarmHistory }
 // harmsToConsent leaves out the cut of a history that the request has asked for.
 func harmsToConsent(harms []status.Harm, cutHistory bool) []status.Harm {
 	return slices.DeleteFunc(slices.Clone(harms), func(h status.Harm) bool { return cutHistory && cutsHistory(h) })
+}
+
+// refuseProtected refuses the deletion of a protected virtual host. Consent does not lift that, as in RabbitMQ's API.
+func (s *resourceRoutes) refuseProtected(m *control.Mutation) (err error) {
+	if m.Kind != control.KindDefinition || m.Verb != control.Delete {
+		return nil
+	}
+	s.node.ReadState(func(state *control.State) {
+		for _, d := range state.Definitions() {
+			if d.Metadata.Name == m.Name && accounts.IsProtected(&d.Spec) {
+				err = httpapi.Refuse(http.StatusConflict, wire.Unsafe, "the virtual host %s is protected from deletion; "+
+					"set its protected_from_deletion to false first", httpapi.Quoted(d.Spec.VirtualHost))
+			}
+		}
+	})
+	return err
 }
 
 // timed returns a mutation that has a time, as it needs one to be valid. The node sets the true one later.

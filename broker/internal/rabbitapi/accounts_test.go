@@ -13,6 +13,7 @@ import (
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"weida/broker/control"
+	"weida/internal/admin/adminclient"
 	"weida/internal/lists"
 	"weida/internal/testbed/inprocess"
 	"weida/internal/testbed/virtual"
@@ -331,8 +332,35 @@ func TestProtectedHostIsNotDeleted(t *testing.T) {
 		r.do(`POST definitions {"vhosts":[{"name":"shop","metadata":{"protected_from_deletion":true}}]}`,
 			`PUT vhosts/shop {"description":"new"}`, "PUT queues/shop/jobs")
 		r.ask("root", "DELETE vhosts/shop").has(412, "protected")
+		_, err := r.Admin(0).Delete(r.Ctx, control.KindDefinition, "vhost:shop", adminclient.DeleteOptions{})
+		if !strings.Contains(fmt.Sprint(err), "protected") {
+			r.T.Errorf("the deletion of its definition ends with %v", err)
+		}
 		r.ask("root", "GET queues/shop/jobs").has(200)
 		r.do(`PUT vhosts/shop {"protected_from_deletion":false}`, "DELETE vhosts/shop")
+	})
+}
+
+func TestDeletedHostLeavesNoDelayedMessages(t *testing.T) {
+	run(t, 1, func(r rig) {
+		exists := func(host string) bool {
+			return slices.ContainsFunc(r.Nodes[0].Registry().Queues, func(q control.Queue) bool {
+				return q.Metadata.Name == "amq.delayed:"+host+"/x" && q.Metadata.DeletionTimestamp == 0
+			})
+		}
+		// The exchange of "during" ends with the deletion of its host, and the others end before it.
+		for _, host := range []string{"before", "during", "kept"} {
+			r.do("PUT vhosts/"+host, "PUT queues/"+host+"/jobs", "PUT exchanges/"+host+
+				`/x {"type":"x-delayed-message","auto_delete":true,"arguments":{"x-delayed-type":"fanout"}}`,
+				"POST bindings/"+host+"/e/x/q/jobs {}")
+			r.Until("the exchange has its queue", func() bool { return exists(host) })
+		}
+		r.do("DELETE queues/before/jobs", "DELETE queues/kept/jobs")
+		r.Until("the exchange has ended", func() bool { return r.ask("root", "GET exchanges/before/x").status == 404 })
+		r.do("DELETE vhosts/before", "DELETE vhosts/during", "DELETE vhosts/%2F")
+		if got := lists.Map([]string{"before", "during", "kept"}, exists); !slices.Equal(got, []bool{false, false, true}) {
+			r.T.Errorf("which hosts have a queue of delayed messages: %v", got)
+		}
 	})
 }
 

@@ -100,6 +100,12 @@ func (s *Store) hostRecord(prefix string) hostRecord {
 	return hostRecord{}
 }
 
+// IsProtected reports whether a Definition is a virtual host that must not be deleted.
+func IsProtected(d *control.DefinitionSpec) bool {
+	protected := decodeRecord[hostRecord](d.Value).Protected
+	return d.Type == routing.HostDefinition && protected != nil && *protected
+}
+
 // PutHost creates or changes a virtual host.
 func (s *Store) PutHost(h Host) (created bool, _ error) {
 	queueType := cmp.Or(h.DefaultQueueType, h.Metadata.DefaultQueueType)
@@ -187,7 +193,7 @@ func (s *Store) DeleteHost(name string, disconnect func() error) error {
 	if err != nil {
 		return err
 	}
-	if protected := s.hostRecord(prefix).Protected; protected != nil && *protected {
+	if h := s.createdHosts()[prefix]; h != nil && IsProtected(&h.Spec) {
 		return httpapi.Refuse(http.StatusPreconditionFailed, wire.BadRequest, "the virtual host %s is protected from "+
 			"deletion; set its protected_from_deletion to false first", httpapi.Quoted(name))
 	}
@@ -276,7 +282,7 @@ func (s *Store) deleteMembers(prefix string) error {
 		}
 		var refused error
 		deleted := false
-		for m := range s.members {
+		for _, m := range slices.AppendSeq(s.leftDelayQueues(prefix), s.members) {
 			if m.prefix != prefix {
 				continue
 			}
@@ -293,4 +299,19 @@ func (s *Store) deleteMembers(prefix string) error {
 		}
 	}
 	return httpapi.Bad("the virtual host is not empty, because a client goes on declaring in it")
+}
+
+// leftDelayQueues returns the queues of a host's delayed exchanges that have ended. Their messages wait for the next
+// exchange of that name, so they would reach the next host of that name.
+func (s *Store) leftDelayQueues(prefix string) (list []member) {
+	for i := range s.reg.Queues {
+		q := &s.reg.Queues[i]
+		exchange := q.Spec.Delivery.DeadLetterExchange
+		if q.Spec.Delays && q.Metadata.DeletionTimestamp == 0 &&
+			s.prefixOf(exchange, strings.TrimSuffix(prefix, "/")) == prefix &&
+			!slices.ContainsFunc(s.reg.Exchanges, func(e control.Exchange) bool { return e.Metadata.Name == exchange }) {
+			list = append(list, member{control.KindQueue, q.Metadata.Name, prefix})
+		}
+	}
+	return list
 }
