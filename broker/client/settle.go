@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"slices"
+	"sync"
 	"time"
 
 	"weida/broker/wire"
@@ -168,6 +169,19 @@ func (k *Consumer) AwaitAckTimeout(ctx context.Context) time.Duration {
 	defer k.mu.Unlock()
 	_ = waitFor(ctx, k.changed, &k.err, func() bool { return k.policy.AckTimeout > 0 })
 	return duration(k.policy.AckTimeout)
+}
+
+// ExtendFetched extends the deliveries that were fetched ahead and not yet taken from Deliveries, and waits for the
+// answers. The application never gets one that has timed out, so there is no error to report.
+func (k *Consumer) ExtendFetched(ctx context.Context, timeout time.Duration) {
+	k.mu.Lock()
+	fetched := slices.Clone(k.ready)
+	k.mu.Unlock()
+	var extensions sync.WaitGroup
+	for _, d := range fetched {
+		extensions.Go(func() { _ = d.Extend(ctx, timeout) })
+	}
+	extensions.Wait()
 }
 
 // timedOut marks a delivery that has passed its deadline. If it still waits in ready, the application never gets it.

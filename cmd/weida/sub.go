@@ -15,7 +15,8 @@ func newSub() *cobra.Command {
 		Long: "Prints messages in queue order, each followed by a newline, and settles them. Without --count it\n" +
 			"runs until interrupted. Headers go to standard error, or with -o json into the message's object.\n\n" +
 			"If the queue has an ack timeout, a message that is not settled in time is delivered again. `sub`\n" +
-			"goes on, and reports such messages when it ends.",
+			"goes on, and reports such messages when it ends. The wait for the reader of a pipe does not count,\n" +
+			"if `sub` accepts or rejects.",
 		Example: "  weida sub demo --count 10\n  weida sub demo --subscription billing -o json\n" +
 			"  weida sub demo --out bodies --settle none\n  weida sub demo --count 1 --settle release --delay 5m",
 		Args:              cobra.ExactArgs(1),

@@ -189,13 +189,12 @@ func consume(
 		}
 		waiting.Stop()
 		out.expect(d)
+		if out.pipe != nil {
+			piped.add(d)
+		}
 		err = t.take(d, func(w *bufio.Writer) error {
 			out.begin()
-			err := write(d, w, dir, f.JSON)
-			if err == nil && out.pipe != nil {
-				piped.add(d)
-			}
-			return err
+			return write(d, w, dir, f.JSON)
 		})
 		if err != nil {
 			return err

@@ -29,7 +29,8 @@ func (p *inPipe) remove(d *client.Delivery) {
 	delete(p.deliveries, d)
 }
 
-// keepOpen extends the deliveries after each third of the queue's ack timeout, until ctx ends.
+// keepOpen extends the deliveries after each third of the queue's ack timeout, until ctx ends. It also extends those
+// that wait for room in the pipe, which would otherwise lose an attempt and their order.
 func (p *inPipe) keepOpen(ctx context.Context, k *client.Consumer) {
 	for {
 		timeout := k.AwaitAckTimeout(ctx)
@@ -40,6 +41,7 @@ func (p *inPipe) keepOpen(ctx context.Context, k *client.Consumer) {
 		open := slices.Collect(maps.Keys(p.deliveries))
 		p.mu.Unlock()
 		var extensions sync.WaitGroup
+		extensions.Go(func() { k.ExtendFetched(ctx, timeout) })
 		for _, d := range open {
 			extensions.Go(func() { _ = d.Extend(ctx, timeout) }) // the settle reports a delivery that has ended
 		}
