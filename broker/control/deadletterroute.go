@@ -50,8 +50,13 @@ func (s *State) DeadLetterTargets(uid uint64, m routing.Message) (_ []Queue, why
 	switch {
 	case whyNot != "":
 		return nil, whyNot
+	case source.Spec.Delays && s.exchanges.byName[p.DeadLetterExchange] == nil:
+		return nil, fmt.Sprintf("the delayed exchange %q has ended; its due messages wait a few minutes for the next "+
+			"exchange of that name", p.DeadLetterExchange)
+	case source.Spec.Delays:
+		return s.boundTargets("delayed exchange", p.DeadLetterExchange, &m)
 	case p.DeadLetterExchange != "":
-		return s.boundTargets(p.DeadLetterExchange, &m)
+		return s.boundTargets("dead-letter exchange", p.DeadLetterExchange, &m)
 	case s.queues[p.DeadLetterQueue] == nil:
 		return nil, fmt.Sprintf("the dead-letter queue %q does not exist; %s", p.DeadLetterQueue, createFor(source))
 	}
@@ -104,7 +109,8 @@ func createFor(source *Queue) string {
 	return "create it"
 }
 
-func (s *State) boundTargets(exchange string, m *routing.Message) (list []Queue, whyNot string) {
+// boundTargets returns the queues to which an exchange leads a message. role is what whyNot calls the exchange.
+func (s *State) boundTargets(role, exchange string, m *routing.Message) (list []Queue, whyNot string) {
 	t := &s.exchanges
 	e := t.byName[exchange]
 	if e == nil {
@@ -120,18 +126,17 @@ func (s *State) boundTargets(exchange string, m *routing.Message) (list []Queue,
 			return nil, NoDelayQueue(target.Name)
 		}
 	}
-	where := fmt.Sprintf("the routing key %.255q in the dead-letter exchange %q", m.Key, exchange)
+	where := fmt.Sprintf("the routing key %.255q in the %s %q", m.Key, role, exchange)
 	switch {
 	case err != nil:
 		return nil, fmt.Sprintf("%s fails: %v; change the bindings, or set deadLetterRoutingKey", where, err)
 	case len(list) == 0 && t.routes.WouldRoute(e.Metadata.UID, m):
 		return nil, where + " has only stopped bindings; `weida get bindings` says why, and `weida bind` starts them again"
 	case len(list) == 0 && e.Spec.Type.hashes():
-		return nil, fmt.Sprintf("the dead-letter exchange %q leads a message to no queue; bind one with `weida bind`",
-			exchange)
+		return nil, fmt.Sprintf("the %s %q leads a message to no queue; bind one with `weida bind`", role, exchange)
 	case len(list) == 0 && e.Spec.Type == ExchangeHeaders:
-		return nil, fmt.Sprintf("no binding of the dead-letter exchange %q matches a message's headers; add one with "+
-			"`weida bind`", exchange)
+		return nil, fmt.Sprintf("no binding of the %s %q matches a message's headers; add one with `weida bind`", role,
+			exchange)
 	case len(list) == 0:
 		return nil, where + " reaches no queue; bind one with `weida bind`, and give that key as --key"
 	}

@@ -2,8 +2,10 @@ package status
 
 import (
 	"slices"
+	"strings"
 
 	"weida/broker/control"
+	"weida/internal/protocol/routing"
 )
 
 // Notice is something in the cluster's status that is neither a group's health nor a node's disk.
@@ -18,6 +20,9 @@ type Notice struct {
 
 // ReasonDeadLetters is the reason of the notice about a queue whose messages cannot be moved to another queue.
 const ReasonDeadLetters = "DeadLetters"
+
+// reasonDueMessages takes its place for the queue of a delayed exchange.
+const reasonDueMessages = "DueMessages"
 
 // ReasonDataLoss is the reason of the notice about a data-loss event that is not acknowledged. The queue works, so the
 // notice does not make the cluster unhealthy.
@@ -74,9 +79,11 @@ func (c *Cluster) notices() []Notice {
 		}
 		for _, g := range c.Facts[i].Groups {
 			if object := objects[g.ID]; object != "" && g.Live != nil && g.Live.DeadLetterTrouble != "" {
-				list = append(list, Notice{
-					Object: object, State: "waiting", Reason: ReasonDeadLetters, Message: g.Live.DeadLetterTrouble,
-				})
+				reason := ReasonDeadLetters
+				if strings.HasPrefix(object, QueueGroup(routing.DelayQueuePrefix)) {
+					reason = reasonDueMessages
+				}
+				list = append(list, Notice{Object: object, State: "waiting", Reason: reason, Message: g.Live.DeadLetterTrouble})
 			}
 		}
 	}

@@ -1,6 +1,7 @@
 package amqptest
 
 import (
+	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -282,6 +283,25 @@ func TestQueueOfAnEndedExchangeExpires(t *testing.T) {
 			if queues := h.Any().Registry().Queues; len(queues) != want {
 				t.Fatalf("the queues are %+v", queues)
 			}
+		}
+	})
+}
+
+func TestDueMessagesThatWaitAreNoDeadLetters(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		h := newHost(start(t, 1))
+		h.declare("q", true, nil)
+		h.delayedAs("later", "fanout", true, nil)
+		h.Check(h.ch.QueueBind("q", "", "later", false, nil))
+		h.publisher(h.conn).store("later", "", delayedBy(0, 2000))
+		h.Check(h.ch.QueueUnbind("q", "", "later", nil))
+		time.Sleep(10 * time.Second)
+		cluster, err := h.Admin(0).Cluster(h.Ctx)
+		h.Check(err)
+		text := fmt.Sprint(cluster.Notices)
+		if !strings.Contains(text, "due messages wait") || strings.Contains(strings.ToLower(text), "dead") {
+			t.Errorf("the notices are %s", text)
 		}
 	})
 }
