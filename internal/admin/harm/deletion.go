@@ -39,7 +39,7 @@ func newRemoval(j *judge) *removal {
 
 // deleteQueue judges the deletion of a queue. drain is nil unless the request has a deadline of its own.
 func (r *removal) deleteQueue(q *control.Queue, drain *control.Duration) {
-	name, repeated := q.Metadata.Name, q.Metadata.DeletionTimestamp != 0
+	repeated := q.Metadata.DeletionTimestamp != 0
 	if repeated && drain == nil {
 		return
 	}
@@ -54,6 +54,12 @@ func (r *removal) deleteQueue(q *control.Queue, drain *control.Duration) {
 	if repeated { // only the deadline is new
 		return
 	}
+	r.endQueue(q, live)
+}
+
+// endQueue judges what goes with a queue, apart from its messages. live may be nil.
+func (r *removal) endQueue(q *control.Queue, live *status.Live) {
+	name := q.Metadata.Name
 	if live != nil && live.History != nil && live.History.Messages > 0 {
 		r.harm(status.HarmMessages, "this deletes a history of %s", countOfMessages(live.History.Messages))
 	}

@@ -105,6 +105,23 @@ func TestDeletionFollowsRoutes(t *testing.T) {
 	wantHarms(t, unbind("auto", control.Binding{Queue: "q"}), "exchange/front -> exchange/auto")
 }
 
+func TestFirstLifetimeIsJudgedAsADeletion(t *testing.T) {
+	const expires, autoDelete = `{"lifetime":{"expires":"1h"}}`, `{"lifetime":{"autoDelete":true}}`
+	c := newTestCluster(t)
+	c.live = new(status.Live)
+	c.apply(control.KindQueue, "q", `{}`)
+	wantHarms(t, c.judge(c.mutation(control.KindQueue, "q", expires)))
+	c.apply(control.KindQueue, "source", delivery(`"deadLetterQueue":"q"`))
+	c.apply(control.KindExchange, "x", `{}`)
+	c.bind("x", "", control.Binding{Queue: "q"})
+	for _, spec := range []string{expires, autoDelete} {
+		wantHarms(t, c.judge(c.mutation(control.KindQueue, "q", spec)),
+			"once it is unused, it is deleted: queue/source loses its dead-letter queue", "exchange/x -> queue/q")
+	}
+	c.apply(control.KindQueue, "q", expires)
+	wantHarms(t, c.judge(c.mutation(control.KindQueue, "q", `{"lifetime":{"autoDelete":true,"expires":"1m"}}`)))
+}
+
 func TestDeletedLoginsStayDeleted(t *testing.T) {
 	const issuer = `{"url":"https://id.example","audience":"a","rules":[{"claims":{"sub":"s"},"client":"people"}]}`
 	c := newTestCluster(t)

@@ -30,7 +30,7 @@ func (j *judge) queue(q *control.Queue, after control.QueueSpec) {
 	c.attempts()
 	c.ackTimeout()
 	c.deadLetters()
-	c.lifetime()
+	c.lifetime(q)
 }
 
 // holds reports whether the queue may have messages.
@@ -200,7 +200,7 @@ func (c queueChange) deadLetters() {
 	}
 }
 
-func (c queueChange) lifetime() {
+func (c queueChange) lifetime(q *control.Queue) {
 	was, now := c.before.Lifetime, c.after.Lifetime
 	begins := (now.AutoDelete && !was.AutoDelete) || (now.Expires != 0 && was.Expires == 0)
 	sooner := bound(uint64(now.Expires), false) < bound(uint64(was.Expires), false) ||
@@ -210,6 +210,13 @@ func (c queueChange) lifetime() {
 	}
 	if begins {
 		c.warn("once it is unused, it is deleted with its bindings and any history")
+	}
+	if begins && !was.AutoDelete && was.Expires == 0 && !c.before.IsExclusive() {
+		end := &judge{Facts: c.Facts}
+		newRemoval(end).endQueue(q, c.live())
+		for _, h := range end.Harms {
+			c.harm(h.Kind, "once it is unused, it is deleted: %s", h.Text)
+		}
 	}
 }
 
