@@ -58,8 +58,8 @@ func (s *resourceRoutes) judgeMutation(c *httpapi.Call, m control.Mutation, dry 
 	j.warnings = append(v.Sentences(), s.declareWarnings(&complete)...)
 	j.warnings = append(j.warnings, s.overruledValues(&complete)...)
 	if m.Client != nil && !m.Client.Equal(*complete.Client) {
-		notice = "it is an imported user, so a prefix such as shop* is stored as shop*@/; write HOST/* for another " +
-			"virtual host"
+		notice = "it is an imported user, so its rights in / end there, and a prefix such as shop* is stored as " +
+			"shop*@/; write HOST/* for another virtual host"
 	}
 	if notice != "" {
 		j.warnings = append(j.warnings, notice)

@@ -3,11 +3,13 @@ package control
 import (
 	"cmp"
 	"crypto/sha256"
+	"encoding/json"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
 
+	"weida/internal/lists"
 	"weida/internal/protocol/password"
 	"weida/internal/protocol/routing"
 )
@@ -21,6 +23,8 @@ type ClientOrigin struct {
 	Imported bool `json:"imported,omitzero"`
 	// SoleHost says that the import was asked for prefixes that also cover names with a slash.
 	SoleHost bool `json:"soleHost,omitzero"`
+	// Names are those permissions that have a slash, and are meant for a resource of the default virtual host.
+	Names []string `json:"names,omitempty"`
 }
 
 // ImportFingerprint returns a fingerprint for an imported client that has no key yet. It is the hash of a text that is
@@ -92,18 +96,67 @@ func (n slashNames) narrow(name string, spec ClientSpec) ClientSpec {
 	firstPart := func(full string) string { return full[:strings.Index(full, "/")+1] + "*" }
 	for _, entryOf := range []func(string) string{whole, firstPart} {
 		narrowed := spec.WithDefaults()
+		var added []string
 		for i, list := range narrowed.lists() {
-			names := n.queues
+			names, before := n.queues, *list
 			if i >= 3 {
 				names = n.exchanges
 			}
-			*list = narrowList(*list, names, entryOf)
+			*list = narrowList(before, names, entryOf)
+			isAdded := func(name string) bool { return slices.Contains(*list, name) && !slices.Contains(before, name) }
+			added = lists.AppendNew(added, lists.Filter(names, isAdded)...)
+		}
+		if added != nil {
+			narrowed.recordNames(added)
 		}
 		if ValidateClient(name, narrowed) == nil {
 			return narrowed
 		}
 	}
 	return spec
+}
+
+// recordNames sets ClientOrigin.Names in the Definition of an imported client.
+func (s *ClientSpec) recordNames(names []string) {
+	record := parseJSON[map[string]json.RawMessage](cmp.Or(s.Definition, `{"imported":true,"tags":["management"]}`))
+	insert(&record, "names", json.RawMessage(jsonText(names)))
+	s.Definition = jsonText(record)
+}
+
+// withoutForeignNames returns a spec without those of its ClientOrigin.Names that another virtual host now has.
+func (s *State) withoutForeignNames(spec *ClientSpec) *ClientSpec {
+	names := parseJSON[ClientOrigin](spec.Definition).Names
+	isForeign := func(name string) bool {
+		q, e := s.queues[name], s.exchanges.byName[name]
+		return slices.Contains(names, name) &&
+			((q != nil && q.prefix() != "") || (e != nil && routing.PrefixIn(name, e.Spec.VirtualHost) != ""))
+	}
+	if !slices.ContainsFunc(names, isForeign) {
+		return spec
+	}
+	spec = new(spec.WithDefaults())
+	for _, list := range spec.lists() {
+		*list = slices.DeleteFunc(*list, isForeign)
+	}
+	spec.recordNames(slices.DeleteFunc(slices.Clone(names), isForeign))
+	return spec
+}
+
+// endRightsOn takes the name of a new queue or exchange from the imported clients that had it in the default host.
+func (s *State) endRightsOn(name string) {
+	if !strings.Contains(name, "/") {
+		return
+	}
+	var holders []string
+	quoted := jsonText(name)
+	for holder, c := range s.clients.byName {
+		if strings.Contains(c.Spec.Definition, quoted) {
+			holders = append(holders, holder)
+		}
+	}
+	for _, holder := range slices.Sorted(slices.Values(holders)) {
+		s.mutateClient(&Mutation{Verb: Apply, Kind: KindClient, Name: holder, Client: &s.clients.byName[holder].Spec})
+	}
 }
 
 func narrowList(list, names []string, entryOf func(string) string) []string {
@@ -141,6 +194,7 @@ func (s *State) withNarrowedClient(m Mutation) Mutation {
 	if after.hasWideImport(m.Name) {
 		m.Client = new(s.slashNames().narrow(m.Name, *m.Client))
 	}
+	m.Client = s.withoutForeignNames(m.Client)
 	return m
 }
 

@@ -78,6 +78,9 @@ func (s *State) mutateQueue(m *Mutation) Result {
 	if record := m.Queue.PolicyRecord(); res.Err == nil && (before == nil || len(record.Imported) > 0) {
 		s.listUnreplaced(q.listedName(&record), m.At)
 	}
+	if before == nil {
+		s.endRightsOn(m.Name)
+	}
 	s.addPolicies(q)
 	if (before == nil || !s.noteChange(q, before)) && res.Changed {
 		s.history.record(Modified, q.object()) // with the effective spec
@@ -116,6 +119,7 @@ func (s *State) mutateDeclaredExchange(m *Mutation) Result {
 		s.listUnreplaced(e.Spec.listedName(m.Name, &record), m.At)
 		res.Changed = s.reviewExchange(e) || res.Changed
 		res.Exchange = new(*e)
+		s.endRightsOn(m.Name)
 	}
 	return res
 }

@@ -230,5 +230,10 @@ func TestUpgradeEndsImportedPrefixesAtTheirHost(t *testing.T) {
 			commit(t, s, clients...)
 		}
 		wantValues(t, s, valuesIn(s))
+		fanout := ExchangeSpec{Type: ExchangeFanout}
+		commit(t, s, Mutation{Verb: Create, Kind: KindExchange, Name: "shop/0", Exchange: &fanout})
+		if consume := s.clients.byName["imported"].Spec.Consume; slices.Contains(consume, "shop/0") {
+			t.Errorf("%q has a name of a later host", consume)
+		}
 	}
 }

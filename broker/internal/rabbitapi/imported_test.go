@@ -178,6 +178,16 @@ func TestImportedRightEndsAtItsHost(t *testing.T) {
 				t.Errorf("%q covers %s: %t", consume, name, !want)
 			}
 		}
+		r.applyManifest(control.KindClient, "u", set.Clients[0].Spec)
+		r.connect("root", "shop").fill("own", 0, nil)
+		for range 2 {
+			for _, c := range r.Nodes[0].Registry().Clients {
+				if c.Metadata.Name == "u" && control.Covers(c.Spec.Consume, "shop/own") {
+					t.Errorf("%q covers the queue of a later host", c.Spec.Consume)
+				}
+			}
+			r.applyManifest(control.KindClient, "u", set.Clients[0].Spec)
+		}
 	})
 }
 

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"weida/broker/control"
+	"weida/internal/lists"
 	"weida/internal/protocol/routing"
 	"weida/internal/rabbitspec"
 	"weida/internal/text/pattern"
@@ -19,7 +20,8 @@ type clientBuilder struct {
 	spec    control.ClientSpec
 	// bindsByWrite says that the user may bind something on which the client gets no admin.
 	bindsByWrite bool
-	cut          int // the permissions beyond the limits of a client
+	slashNames   []string // of the default host, on which it gets a permission
+	cut          int      // the permissions beyond the limits of a client
 }
 
 // right is the names in a virtual host for which a user may do something.
@@ -155,6 +157,10 @@ func (b *clientBuilder) list(h *host, r right, names *nameSet) []string {
 		b.noteIn(h, "%s", note)
 	}
 	b.cut += l.cut
+	if h.prefix == "" && !b.o.SoleHost {
+		hasSlash := func(p string) bool { return strings.Contains(p, "/") && !strings.Contains(p, "*") }
+		b.slashNames = lists.AppendNew(b.slashNames, lists.Filter(l.patterns, hasSlash)...)
+	}
 	return l.patterns
 }
 

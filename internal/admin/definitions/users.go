@@ -89,8 +89,9 @@ func (b *clientBuilder) grantAll(u user, permissions []permission, topics []topi
 		record.Tags = []string{Policymaker}
 		u.tags = slices.DeleteFunc(slices.Clone(u.tags), func(tag string) bool { return tag == Policymaker })
 	}
+	record.Names = b.slashNames
 	isWide := new(control.Mutation{Name: u.name, Client: &b.spec}).NeedsConversion() // the record keeps it so
-	if entries > 0 && (b.bindsByWrite || record.Tags[0] == Policymaker || isWide) {
+	if entries > 0 && (b.bindsByWrite || record.Tags[0] == Policymaker || isWide || record.Names != nil) {
 		b.spec.Definition = textOf(record)
 	}
 	if len(u.tags) > 0 {

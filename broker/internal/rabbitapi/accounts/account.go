@@ -67,6 +67,7 @@ func (s *Store) account(name string) *account {
 	spec := &u.client.Spec
 	record := decodeRecord[userRecord](spec.Definition)
 	u.origin.SoleHost = record.SoleHost
+	u.origin.Names = record.Names
 	s.splitLists(u)
 	hasRights := len(u.grants) > 0 || spec.Role != control.ClientRole || spec.SeesStatus
 	u.limits = record.Limits
