@@ -246,13 +246,15 @@ func (s *State) InInnermostHost(m Mutation) Mutation {
 	case m.Queue != nil:
 		m.Queue = new(*m.Queue)
 		stated = &m.Queue.VirtualHost
-		if exists = q != nil; exists {
+		exists = q != nil
+		if exists {
 			present = q.Spec.VirtualHost
 		}
 	case m.Exchange != nil:
 		m.Exchange = new(*m.Exchange)
 		stated = &m.Exchange.VirtualHost
-		if exists = e != nil; exists {
+		exists = e != nil
+		if exists {
 			present = e.Spec.VirtualHost
 		}
 	default:
