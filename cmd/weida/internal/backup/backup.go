@@ -45,7 +45,7 @@ type backupRun struct {
 	bar       *terminal.Bar
 	graph     deadLetterGraph
 	exclusive map[string]bool   // the names of the queues that are left out for that reason
-	exchanges map[string]bool   // the names of those that it takes
+	exchanges map[string]bool   // all of the cluster; true if the file has one with all its bindings
 	names     map[uint64]string // of the queues that it takes, by uid
 	listed    time.Time         // when it began to list the resources
 	awaited   string            // the queue that the backup was waiting for when it failed
@@ -119,7 +119,7 @@ func (b *backupRun) run(ctx context.Context) (_ *Report, err error) {
 	if err := b.saveRevocations(ctx); err != nil {
 		return nil, err
 	}
-	queues = b.withoutUnselectedDelays(queues)
+	queues = b.withoutUnselectedDelays(queues, report)
 	b.bar = terminal.NewBar("backup", liveBytes(queues, b.SkipHistory))
 	defer b.bar.Done()
 	if err := b.queues(ctx, queues, report); err != nil {

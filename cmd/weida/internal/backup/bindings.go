@@ -45,10 +45,12 @@ func (b *backupRun) exchange(ctx context.Context, it *adminclient.Resource, repo
 		r.Bindings = append(r.Bindings, archive.Binding(one.Binding))
 		b.graph.addBinding(r.Name, one.Binding)
 	}
-	if !b.Selection.narrow(&r) {
+	all := len(r.Bindings)
+	selected := b.Selection.narrow(&r)
+	b.exchanges[r.Name] = selected && len(r.Bindings) == all
+	if !selected {
 		return nil
 	}
-	b.exchanges[r.Name] = true
 	report.add(Line{Kind: it.Kind, Name: r.Name, Result: "saved", Bindings: uint64(len(r.Bindings))})
 	return b.writer.Resource(r)
 }

@@ -111,11 +111,16 @@ func (c *testCluster) backUpAll() *archive.Backup {
 
 // backUpAround is backUpAll that calls meanwhile between the list of the resources and the copy of the queues.
 func (c *testCluster) backUpAround(meanwhile func()) (*archive.Backup, error) {
+	contents, _, err := c.backUpSome(Selection{}, meanwhile)
+	return contents, err
+}
+
+func (c *testCluster) backUpSome(s Selection, meanwhile func()) (*archive.Backup, *Report, error) {
 	f, err := os.Create(filepath.Join(c.T.TempDir(), "backup"))
 	c.Check(err)
 	c.T.Cleanup(func() { c.Check(f.Close()) })
 	b := &backupRun{
-		api: c.api, client: c.client, bar: &terminal.Bar{}, Options: Options{Timeout: inprocess.Timeout},
+		api: c.api, client: c.client, bar: &terminal.Bar{}, Options: Options{Selection: s, Timeout: inprocess.Timeout},
 		graph: make(deadLetterGraph), exclusive: make(map[string]bool), exchanges: make(map[string]bool),
 	}
 	b.writer, err = archive.NewWriter(f, archive.Header{ID: "test"})
@@ -126,11 +131,13 @@ func (c *testCluster) backUpAround(meanwhile func()) (*archive.Backup, error) {
 	for _, it := range exchanges {
 		c.Check(b.exchange(c.Ctx, it, report))
 	}
+	queues = b.withoutUnselectedDelays(queues, report)
 	meanwhile()
 	if err := errors.Join(b.queues(c.Ctx, queues, report), b.writer.Close()); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	return archive.Verify(f)
+	contents, err := archive.Verify(f)
+	return contents, report, err
 }
 
 func (c *testCluster) restoreAll(contents *archive.Backup) {

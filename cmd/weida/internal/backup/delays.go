@@ -2,6 +2,7 @@ package backup
 
 import (
 	"context"
+	"encoding/json"
 	"slices"
 
 	"weida/broker/control"
@@ -27,19 +28,52 @@ func listWithDelays(ctx context.Context, a *adminclient.Client, k control.Kind, 
 	return items, err
 }
 
-// takesDelays reports whether a backup takes a queue because it takes the delayed exchange of that queue.
+// takesDelays reports whether a backup may take a queue with its delayed exchange; see selectsQueue.
 func (b *backupRun) takesDelays(it *adminclient.Resource) bool {
 	return routing.IsDelayQueue(it.Metadata.Name) && !slices.Contains(b.Selection.Skip, it.Metadata.Name)
 }
 
-// withoutUnselectedDelays removes the queues of the delayed exchanges that --queue leaves out.
-func (b *backupRun) withoutUnselectedDelays(queues []*adminclient.Resource) []*adminclient.Resource {
-	return slices.DeleteFunc(queues, func(it *adminclient.Resource) bool { return !b.selectsQueue(it) })
+// withoutUnselectedDelays removes the queues of the delayed exchanges that the selection leaves out. It reports those
+// that may have messages for a selected queue.
+func (b *backupRun) withoutUnselectedDelays(queues []*adminclient.Resource, report *Report) []*adminclient.Resource {
+	selected := func(name string) bool {
+		return b.Selection.takes(archive.Resource{Kind: string(control.KindQueue), Name: name})
+	}
+	return slices.DeleteFunc(queues, func(it *adminclient.Resource) bool {
+		if b.selectsQueue(it) {
+			return false
+		}
+		concerned := len(b.Selection.Only) == 0 || slices.ContainsFunc(b.graph.targets(delayedExchange(it.Spec)), selected)
+		if concerned && (it.Live == nil || it.Live.Present() > 0) {
+			report.add(Line{Kind: it.Kind, Name: it.Metadata.Name, Result: "skipped", Notes: []string{
+				"its delayed messages are left out, because the file lacks a queue or a binding that they may reach; " +
+					"a backup of everything has them",
+			}})
+		}
+		return true
+	})
 }
 
-// selectsQueue reports whether the selection has a queue, or the delayed exchange of that queue.
+// selectsQueue reports whether the backup takes a queue. It takes that of a delayed exchange by name, or if the file
+// has every way of its messages. Otherwise a restore would repeat them for a queue that is left out, or drop them.
 func (b *backupRun) selectsQueue(it *adminclient.Resource) bool {
-	return b.Selection.takes(resourceOf(it)) || (b.takesDelays(it) && b.exchanges[policyOf(it.Spec).DeadLetterExchange])
+	if !b.takesDelays(it) || slices.Contains(b.Selection.Only, it.Metadata.Name) {
+		return b.Selection.takes(resourceOf(it))
+	}
+	from := delayedExchange(it.Spec)
+	if _, exists := b.exchanges[from.name]; !exists {
+		return len(b.Selection.Only) == 0
+	}
+	_, exchanges := b.graph.ways(from)
+	return !slices.ContainsFunc(exchanges, func(name string) bool {
+		whole, exists := b.exchanges[name]
+		return exists && !whole
+	})
+}
+
+// delayedExchange returns the exchange whose messages wait in the queue with a spec.
+func delayedExchange(spec json.RawMessage) place {
+	return place{control.KindExchange, policyOf(spec).DeadLetterExchange}
 }
 
 // addDelays lets the queue of a delayed exchange lead to the exchange's targets, and the exchange to that queue too.
@@ -78,7 +112,7 @@ func (r *restoreRun) skipsTarget(q *archive.Queue, others []archive.Resource) bo
 			g.addBinding(e.Name, control.Binding(b))
 		}
 	}
-	targets := g.targets(place{control.KindExchange, policyOf(q.Spec).DeadLetterExchange})
+	targets := g.targets(delayedExchange(q.Spec))
 	return slices.ContainsFunc(targets, func(name string) bool { return slices.Contains(r.Selection.Skip, name) })
 }
 

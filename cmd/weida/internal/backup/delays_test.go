@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -96,6 +97,57 @@ func TestRestoreWithoutATargetLeavesTheDelayedMessagesInTheFile(t *testing.T) {
 			got := slices.ContainsFunc(contents.Queues, func(q *archive.Queue) bool { return routing.IsDelayQueue(q.Name) })
 			if got != want || (len(r.skipped) == 0) != want {
 				t.Errorf("without %s, the delayed messages are loaded: %t; the report has %+v", skipped, got, r.skipped)
+			}
+		}
+	})
+}
+
+// A restore would give the delayed messages again to a queue that is left out, or drop those that have lost their way.
+func TestBackupTakesDelayedMessagesOnlyWithAllTheirWays(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		c := startTestCluster(t, 1)
+		for _, name := range []string{"a", "b", "other"} {
+			c.MakeQueue(name, control.QueueSpec{})
+		}
+		c.MakeExchange("to-b", control.ExchangeFanout, control.Binding{Queue: "b"})
+		for name, next := range map[string]control.Binding{"direct": {Queue: "b"}, "chain": {Exchange: "to-b"}, "rest": {}} {
+			spec, bindings := &control.ExchangeSpec{Type: control.ExchangeFanout, Delayed: true}, []control.Binding{{Queue: "a"}}
+			if name == "rest" {
+				spec.AlternateExchange = "to-b"
+			} else {
+				bindings = append(bindings, next)
+			}
+			c.Change(control.Mutation{Verb: control.Create, Kind: control.KindExchange, Name: name, Exchange: spec})
+			c.Bind(name, bindings...)
+			p, err := c.client.ExchangeProducer(c.Ctx, name, client.ProducerOptions{})
+			succeed(t, err)
+			c.Publish(p, client.Message{Headers: wire.Headers{{Key: "x-delay", Value: "600000"}}})
+		}
+		for _, one := range []struct {
+			selection Selection
+			want      string // the results of chain, direct and rest
+		}{
+			{Selection{}, "saved saved saved"},
+			{Selection{Skip: []string{"other"}}, "saved saved saved"},
+			{Selection{Skip: []string{"b"}}, "skipped skipped skipped"},
+			{Selection{Only: []string{"a"}}, "skipped skipped skipped"},
+			{Selection{Only: []string{"b"}}, "skipped skipped skipped"},
+			{Selection{Only: []string{"a", "b"}}, "skipped saved saved"},
+			{Selection{Only: []string{"a", routing.DelayQueue("chain")}}, "saved skipped skipped"},
+			{Selection{Only: []string{"other"}}, ""},
+		} {
+			_, report, err := c.backUpSome(one.selection, func() {})
+			succeed(t, err)
+			var got []string
+			slices.SortFunc(report.Resources, func(a, b Line) int { return strings.Compare(a.Name, b.Name) })
+			for _, line := range report.Resources {
+				if routing.IsDelayQueue(line.Name) {
+					got = append(got, line.Result)
+				}
+			}
+			if strings.Join(got, " ") != one.want {
+				t.Errorf("%+v: the delayed messages are %q, want %s", one.selection, got, one.want)
 			}
 		}
 	})
