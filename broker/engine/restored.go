@@ -69,7 +69,7 @@ func (p *Producer) describeRestored(c *queue.Command, f *wire.Publish) {
 	if c.Age, c.Dead = r.Age, deadReasons[r.Dead]; c.Dead != 0 {
 		c.Attempt = r.Attempts
 	}
-	if c.Age == wire.AgeSpared && !p.q.proposer.reached(feature.ComputedPolicies) {
+	if c.Age >= wire.AgeSpared && !p.q.proposer.reached(feature.ComputedPolicies) {
 		c.Age = 1
 	}
 	if len(f.CopiedTo) > 0 {

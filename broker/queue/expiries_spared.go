@@ -8,6 +8,7 @@ import (
 )
 
 // AgeSpared is the Command.Age of a restored message that the policy's time to live had spared. It is wire.AgeSpared.
+// What Command.Age has beyond it is the rest of the earlier time to live.
 const AgeSpared = 100 * 365 * 24 * 60 * 60 * 1000
 
 // sparedMax bounds the spans of spared. Beyond it, the oldest two get the longer of their times.

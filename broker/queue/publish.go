@@ -1,6 +1,9 @@
 package queue
 
-import "math"
+import (
+	"cmp"
+	"math"
+)
 
 // limits restrict new messages. Lowering them removes nothing.
 type limits struct {
@@ -126,8 +129,8 @@ func (s *State) store(c *Command, p *producer, m message) uint64 {
 // enqueue adds the message of a publish to the backlog.
 func (s *State) enqueue(offset uint64, c *Command, m message) {
 	b := &s.backlog
-	if c.Age == AgeSpared {
-		s.expiries.spared = s.expiries.spared.upTo(offset+1, math.MaxUint64)
+	if c.Age >= AgeSpared {
+		s.expiries.spared = s.expiries.spared.upTo(offset+1, cmp.Or(c.Age-AgeSpared, math.MaxUint64))
 	} else if c.Age != 0 && c.Scheduled { // it has its own age, and must not make later messages younger
 		s.expiries.keepAge(&b.present, offset, durationMax, s.clock.now)
 	} else if c.Age != 0 {

@@ -205,7 +205,7 @@ func (s *State) addScheduled(c *Command, offset uint64) {
 	x.byWall.add(offset, min(c.DueWall, durationMax), &s.clock)
 	if c.Age != 0 && c.DueWall <= uint64(s.clock.timeOfDay()) {
 		age := min(c.Age, durationMax)
-		if age == AgeSpared {
+		if age >= AgeSpared {
 			age = 1
 		}
 		x.arrivals.put(offset, s.clock.now+ageOffset-age)

@@ -66,8 +66,9 @@ type Message struct {
 	// Scheduled is nil unless the message was published with Command.Scheduled and is not dead. It then points to the
 	// due time, and Published is when the message has arrived or will arrive.
 	Scheduled *int64
-	// Spared says that the message is from before the policy's time to live; see Policy.SparesPresent.
-	Spared bool
+	// SparedTTL replaces the policy's time to live for a message from before it; see Policy.SparesPresent. It is 0 for
+	// other messages, and math.MaxUint64 for never.
+	SparedTTL uint64
 }
 
 // Remaining returns what is left of the message's delay and of its own time to live at a queue time, in milliseconds.
@@ -147,6 +148,16 @@ func (v *View) dead(offset, packed uint64) Message {
 	return msg
 }
 
+// OffsetOf returns the offset of the message that has a body. It may look at every message.
+func (s *State) OffsetOf(ref Ref) (offset uint64, found bool) {
+	s.backlog.present.stretches(0, func(first, n uint64, m message) bool {
+		found = m.ref.Term == ref.Term && m.ref.Seq <= ref.Seq && ref.Seq < m.ref.Seq+n
+		offset = first + ref.Seq - m.ref.Seq
+		return !found
+	})
+	return offset, found
+}
+
 // describe returns all that is known of a message, except its open delivery.
 func (s *State) describe(offset uint64, m message) Message {
 	b, e := &s.backlog, &s.expiries
@@ -157,7 +168,9 @@ func (s *State) describe(offset uint64, m message) Message {
 	msg.TrustedOrigin, msg.Age = b.hasTrustedOrigin(offset, msg.Producer), e.ageAt(offset, msg.Published)
 	msg.Routed = b.routed.len > 0 && b.routed.has(offset)
 	msg.Seen = b.isSeen(offset)
-	msg.Spared = offset < e.spared.end()
+	if offset < e.spared.end() {
+		msg.SparedTTL = s.ttlOf(offset)
+	}
 	if offset >= b.cursor {
 		return msg
 	}

@@ -4,7 +4,8 @@ package wire
 // role admin.
 
 // AgeSpared, in place of an age, says that the queue's time to live does not act on a message. The message is from
-// before the policy that has set it. Below cluster version 12, it counts as 1.
+// before the policy that has set it. AgeSpared+n adds that n milliseconds are left of its earlier time to live. Below
+// cluster version 12, both count as 1.
 const AgeSpared = 100 * 365 * 24 * 60 * 60 * 1000
 
 // Restored is what a restored message has beside the fields of an ordinary Publish. It needs MaintenanceVersion.

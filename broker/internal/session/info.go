@@ -1,6 +1,8 @@
 package session
 
 import (
+	"cmp"
+
 	"weida/broker/engine"
 	"weida/broker/queue"
 	"weida/broker/wire"
@@ -17,13 +19,20 @@ func newDescriber(q *engine.Queue) describer { return describer{now: q.Time(), t
 // age returns the milliseconds since a message's first publish.
 func (d describer) age(m *queue.Message) uint64 { return d.now - min(d.now, m.Published) + m.Age }
 
+// leftByPolicy returns the rest of the time to live that the policy gives a message, or 0 if it gives none.
+func (d describer) leftByPolicy(m *queue.Message) uint64 {
+	ttl := cmp.Or(m.SparedTTL, d.ttl)
+	if d.ttl == 0 || m.SparedTTL > feature.LongTimeMaxMS {
+		return 0
+	}
+	return max(ttl-min(ttl, d.age(m)), 1)
+}
+
 // describe returns the times and the state of a message. Its time to live is the shorter of its own and the policy's.
 func (d describer) describe(m *queue.Message) wire.MessageInfo {
 	delay, ttl := m.Remaining(d.now)
-	if d.ttl > 0 {
-		if left := max(d.ttl-min(d.ttl, d.age(m)), 1); ttl == 0 || left < ttl {
-			ttl = left
-		}
+	if left := d.leftByPolicy(m); left != 0 && (ttl == 0 || left < ttl) {
+		ttl = left
 	}
 	if m.Scheduled != nil && ttl != 0 { // it begins when the message arrives
 		ttl += m.Published - min(m.Published, d.now)
@@ -40,8 +49,8 @@ func (d describer) forBackup(m *queue.Message) *wire.BackupInfo {
 	info := &wire.BackupInfo{OwnTTL: min(ttl, feature.LongTimeMaxMS), UntrustedOrigin: !m.TrustedOrigin}
 	if d.ttl > 0 {
 		info.Age = max(d.age(m), 1)
-		if m.Spared {
-			info.Age = wire.AgeSpared
+		if m.SparedTTL != 0 {
+			info.Age = wire.AgeSpared + d.leftByPolicy(m)
 		}
 	}
 	return info

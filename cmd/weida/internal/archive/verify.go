@@ -80,7 +80,7 @@ func (q *Queue) count(m *Message) {
 		q.DelayedInGroups++
 	}
 	q.Longest = max(q.Longest, m.Delay, m.TTL)
-	if m.Age == wire.AgeSpared*time.Millisecond {
+	if m.Age >= wire.AgeSpared*time.Millisecond {
 		q.Oldest = max(q.Oldest, time.Millisecond)
 	} else {
 		q.Oldest = max(q.Oldest, m.Age)

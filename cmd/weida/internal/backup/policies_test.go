@@ -93,3 +93,26 @@ func TestRestoreConvertsImportedDefaults(t *testing.T) {
 		}
 	})
 }
+
+func TestSparedMessageKeepsItsEarlierTimeToLive(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		source, target := startTestCluster(t, 1), startTestCluster(t, 1)
+		source.MakeQueue("q", control.QueueSpec{Delivery: control.DeliveryPolicy{TTL: control.Duration(time.Minute)}})
+		_, err := source.client.Publish(source.Ctx, "q", nil)
+		succeed(t, err)
+		source.Change(control.Mutation{
+			Verb: control.Apply, Kind: control.KindDefinition, Name: "p", Definition: &control.DefinitionSpec{
+				Type: "policy", VirtualHost: "/", Name: "p", Value: `{"pattern":"","definition":{"message-ttl":1000}}`,
+			},
+		})
+		time.Sleep(30 * time.Second)
+		target.restoreAll(source.backUpAll())
+		for _, want := range []uint64{1, 0} { // about 30 s are left
+			time.Sleep(20 * time.Second)
+			if a, b := source.Live("q").Ready, target.Live("q").Ready; a != want || b != want {
+				t.Errorf("the clusters have %d and %d messages, want %d", a, b, want)
+			}
+		}
+	})
+}
