@@ -138,7 +138,9 @@ func (g *groupBase) readError(c segment.Commit, err error) error {
 	g.repairs.reportDamage(d)
 	g.published.mu.Lock()
 	defer g.published.mu.Unlock()
-	return &DamagedError{Group: g.id, Ref: c.Ref, Alone: g.published.replication == nil, Err: err}
+	return &DamagedError{
+		Group: g.id, Ref: c.Ref, Alone: g.published.replication == nil, Overdue: g.published.status.Damage.Overdue, Err: err,
+	}
 }
 
 // watchedBody reads a large body, and reports the damage that it meets.

@@ -212,14 +212,10 @@ func (b *bodyReplicator) endFetch(f *transfer.Fetched) {
 
 // respond sends what a worker has read, and streams the large bodies. It returns the damage that the worker found, and
 // whether another leader may do better: a damaged body is large or belongs to an entry in the log, and is not lost.
+// That does not count for a requester with damage, which asks all replicas for its repair.
 func (b *bodyReplicator) respond(f *transfer.Fetched, state transfer.Responder, members *membership) (
 	damage []wal.Damage, cannotServe bool,
 ) {
-	state.OthersLack = func(ref BodyRef) bool {
-		all := b.staged.Lacks(f.From, ref)
-		members.otherNodes(func(n NodeID) { all = all && b.staged.Lacks(n, ref) })
-		return all
-	}
 	state.Last, state.TermAt, state.Staged = b.log.Last().Index, b.termAt, b.staged.Peek
 	for _, data := range f.Responses(&state) {
 		b.send(f.From, data)
@@ -240,9 +236,18 @@ func (b *bodyReplicator) respond(f *transfer.Fetched, state transfer.Responder, 
 			}
 			damage = append(damage, d)
 		}
-		cannotServe = cannotServe || !state.Lost(w) && (w.Body.Large && damaged(w.Err) || b.entryNames(w.Index, w.Body))
+		if !w.Survey && !state.Lost(w) {
+			cannotServe = cannotServe || w.Body.Large && damaged(w.Err) || b.entryNames(w.Index, w.Body)
+		}
 	}
 	return damage, cannotServe
+}
+
+// othersLack reports whether a requester and every other member have said that they cannot read a body.
+func (b *bodyReplicator) othersLack(ref BodyRef, requester NodeID, members *membership) bool {
+	all := b.staged.Lacks(requester, ref)
+	members.otherNodes(func(n NodeID) { all = all && b.staged.Lacks(n, ref) })
+	return all
 }
 
 func (b *bodyReplicator) termAt(i Index) (Term, bool) {

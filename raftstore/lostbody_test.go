@@ -62,14 +62,18 @@ func TestBodyOnItsWayToTheLogIsNotLacking(t *testing.T) {
 	}
 }
 
-// Older releases reject both the flag and the frame.
-func TestNoSurveyWithoutAHistory(t *testing.T) {
+// A tombstone would hide a message that is still in its queue.
+func TestLostBodyIsNotSettledWithoutAHistory(t *testing.T) {
 	c, _ := scrubbed(t, 1, 3, 3000)
-	asked := 0
+	denied := 0
 	c.drop = func(p *packet) bool {
 		for _, one := range payloads(t, p) {
-			if asked += len(one.Wants); one.Kind == codec.LackingFrame || len(one.Wants) > 0 && one.Wants[0].Survey {
+			switch one.Kind {
+			case codec.LackingFrame:
+				denied++
+			case codec.SettledFrame:
 				t.Errorf("node %d sends %+v", p.from, one)
+			default:
 			}
 		}
 		return false
@@ -77,5 +81,5 @@ func TestNoSurveyWithoutAHistory(t *testing.T) {
 	for _, n := range c.nodes {
 		n.flip(1, textOf(1, 3000), 5)
 	}
-	c.until("they have asked each other", func() bool { return asked > 20 })
+	c.until("they have asked each other", func() bool { return denied > 40 })
 }

@@ -271,11 +271,14 @@ func (p *peers) bestTransferee(now int64, eligible func(memberProgress) bool) (b
 }
 
 // transferToBest starts a leadership transfer, if this replica leads and none is in progress.
-func (p *peers) transferToBest(now int64) {
+func (p *peers) transferToBest(now int64) { p.transferToBestOf(now, nil) }
+
+// transferToBestOf is transferToBest among the eligible voters.
+func (p *peers) transferToBestOf(now int64, eligible func(memberProgress) bool) {
 	if !p.raft.isLeader() || p.raft.transferring() {
 		return
 	}
-	if to := p.bestTransferee(now, nil); to.id != 0 {
+	if to := p.bestTransferee(now, eligible); to.id != 0 {
 		p.raft.transferLeadership(to.id)
 	}
 }

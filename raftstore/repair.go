@@ -16,6 +16,8 @@ import (
 const (
 	// RepairGraceTicks is how long a leader may be damaged before it transfers its leadership.
 	RepairGraceTicks = 10
+	// RepairWaitTicks is how long a reader should wait for the repair of a body, before it goes on with later ones.
+	RepairWaitTicks = 50
 	// RepairFailTicks is how long a replica may be damaged before Status.Damaged says that it has to be rebuilt.
 	RepairFailTicks = 100
 	// repairTransferTicks is the pause between two transfers of a damaged leader that is elected again.
@@ -33,6 +35,10 @@ type Damage struct {
 	Open   int    // found and not repaired
 	// Reason describes the oldest open damage, and is nil if there is none.
 	Reason error
+	// Overdue says that it has been open for RepairWaitTicks.
+	Overdue bool
+	// Shared is a body whose repair is overdue, and that another replica cannot read either. It is zero without one.
+	Shared BodyRef
 	// Scrubbed counts the bytes that the scrubber has read, and Passes its complete passes over the group.
 	Scrubbed uint64
 	Passes   uint64
@@ -46,7 +52,9 @@ type DamagedError struct {
 	Ref   BodyRef
 	// Alone says that there is no other replica to get it from.
 	Alone bool
-	Err   error // names the file and the position
+	// Overdue says that this or another repair of the replica has taken RepairWaitTicks.
+	Overdue bool
+	Err     error // names the file and the position
 }
 
 func (e *DamagedError) Error() string {
@@ -77,7 +85,8 @@ type damageReport struct {
 //	manifest, hard state   written again from memory
 //
 // An unsealed segment can be opened with damage only in its bodies, so a damaged active segment is sealed first. In a
-// group with one replica, a damaged body stays unreadable and the other messages are not affected.
+// group with one replica, a damaged body stays unreadable and the other messages are not affected. The same holds for a
+// body that no other replica can read, because neither another leader nor a new replica would get it.
 type repairer struct {
 	*groupEnv
 	state   *groupState
@@ -108,6 +117,7 @@ type repair struct {
 	covered   bool             // a snapshot was committed since that request
 	rebuilt   bool             // its segment was found intact, and has a new footer
 	end       segment.Position // end of the rewritten body; zero until it is rewritten
+	lacking   []NodeID         // those that have said that they cannot read the body either, unless it has arrived since
 }
 
 // matches reports whether d concerns the same body, entry or file.
@@ -326,6 +336,21 @@ func (p *repairer) snapshotCommitted(i Index) {
 	}
 }
 
+// noteLacking records that a node has no readable copy of some bodies. The requests go on, so a copy that the node gets
+// later arrives here too.
+func (p *repairer) noteLacking(n NodeID, refs []BodyRef) {
+	for _, m := range p.open {
+		if slices.Contains(refs, m.Ref) && !slices.Contains(m.lacking, n) && m.end == (segment.Position{}) {
+			m.lacking = append(m.lacking, n)
+		}
+	}
+}
+
+// mayDoBetter reports whether a node may be able to read something that is damaged here.
+func (p *repairer) mayDoBetter(n NodeID) bool {
+	return !p.active() || slices.ContainsFunc(p.open, func(m *repair) bool { return !slices.Contains(m.lacking, n) })
+}
+
 // transferDue reports whether a leader has been damaged for too long, and if so starts the pause until the next time.
 func (p *repairer) transferDue(now int64) bool {
 	if !p.active() || now < p.transferAfter || now-p.open[0].since <= RepairGraceTicks || off.repairTransfer {
@@ -342,6 +367,15 @@ func (p *repairer) status(now int64) (d Damage, failed error) {
 		return d, nil
 	}
 	d.Reason = describe(&p.open[0].Damage)
+	d.Overdue = now-p.open[0].since >= RepairWaitTicks
+	if i := slices.IndexFunc(p.open, func(m *repair) bool { return len(m.lacking) > 0 }); i >= 0 {
+		if now-p.open[i].since >= RepairWaitTicks {
+			d.Shared = p.open[i].Ref
+		}
+		if !p.members.alone() {
+			return d, nil // a new replica would wait for that body for ever
+		}
+	}
 	if now-p.open[0].since < RepairFailTicks && p.members != nil && !p.members.alone() {
 		return d, nil
 	}
@@ -365,6 +399,9 @@ func (p *repairer) fetchBodies(staged *staging.Area, applied Index) (inline []*r
 		}
 		p.request(m, staged, max(applied, 1))
 		it := staged.Peek(m.Ref)
+		if it.Arrived() {
+			m.lacking = nil
+		}
 		switch {
 		case !it.Arrived():
 		case it.Settled != 0: // this replica releases the body too, when it applies the entry that settled it

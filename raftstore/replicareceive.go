@@ -40,6 +40,9 @@ func (r *replica) handleBodyEvents() {
 		switch e := &events[i]; e.Kind {
 		case transfer.FrameReceived, transfer.BodyReceived, transfer.BodyLost:
 			b.receive(e, &r.members)
+			if e.Payload.Kind == codec.LackingFrame && !r.keepsHistory() {
+				r.repairs.noteLacking(e.From, e.Payload.Refs)
+			}
 		case transfer.BodiesFetched:
 			b.endFetch(e.Fetched)
 			cannotServe = r.respond(e.Fetched)
@@ -63,7 +66,7 @@ func (r *replica) handleBodyEvents() {
 			}
 		}
 		if cannotServe {
-			r.peers.transferToBest(r.now)
+			r.transferForDamage()
 		}
 	}
 	r.stepInstall()
@@ -73,6 +76,9 @@ func (r *replica) handleBodyEvents() {
 func (r *replica) respond(f *transfer.Fetched) (cannotServe bool) {
 	leader := (r.raft.isLeader() || r.source.copiedBy(f.From)) && !off.tombstones
 	state := transfer.Responder{Leader: leader, CaughtUp: r.lead.active(), Applied: r.last.Index, Taken: r.writer.has}
+	if len(f.Damaged) > 0 && r.keepsHistory() {
+		state.OthersLack = func(ref BodyRef) bool { return r.bodies.othersLack(ref, f.From, &r.members) }
+	}
 	damage, cannotServe := r.bodies.respond(f, state, &r.members)
 	for _, d := range damage {
 		r.repairs.reportDamage(d)
@@ -80,14 +86,22 @@ func (r *replica) respond(f *transfer.Fetched) (cannotServe bool) {
 	return cannotServe
 }
 
-// requestBodies asks for the missing and damaged bodies. A damaged history also finds out which of them are lost,
-// because no worker would ever remove them.
-func (r *replica) requestBodies() {
-	survey := false
-	if r.repairs.active() {
-		_, survey = r.snap.listed(0)
-	}
-	r.bodies.request(r.raft.leader(), &r.members, survey)
+// requestBodies asks for the missing and damaged bodies. A damaged replica also finds out who else cannot read them.
+func (r *replica) requestBodies() { r.bodies.request(r.raft.leader(), &r.members, r.repairs.active()) }
+
+// keepsHistory reports whether the machine has bodies that no worker will ever remove. Only such a group builds new
+// replicas without a body that is lost.
+func (r *replica) keepsHistory() bool {
+	_, history := r.snap.listed(0)
+	return history
+}
+
+// transferForDamage passes the leadership on, but not to a replica that has the same damage.
+func (r *replica) transferForDamage() {
+	r.peers.transferToBestOf(r.now, func(pr memberProgress) bool {
+		node, _ := r.members.nodeOf(pr.id)
+		return r.repairs.mayDoBetter(node)
+	})
 }
 
 // repair is a replica's repair work in step 3.

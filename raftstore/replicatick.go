@@ -79,7 +79,7 @@ func (r *replica) tickRaft() {
 	r.writer.hard.paused, r.proposePaused = false, false
 	if r.repairs.active() && r.raft.isLeader() && !r.raft.transferring() && r.repairs.transferDue(r.now) {
 		r.quiescer.wake()
-		r.peers.transferToBest(r.now)
+		r.transferForDamage()
 	}
 	if r.recovering != nil || r.quiescer.suspended() || r.raft.leader() == 0 {
 		return

@@ -7582,6 +7582,11 @@ components:
           type: string
         stays:
           type: string
+        offset:
+          anyOf:
+          - type: integer
+            format: uint64
+          - type: "null"
       required:
       - found
       - mended

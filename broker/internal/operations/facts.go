@@ -102,6 +102,13 @@ func (o *Node) groupOf(q *engine.Queue) admin.Group {
 	status, counts := q.Group().Status(), q.Counts()
 	g := admin.GroupOf(status, q.Name(), raftstore.TickEvery)
 	g.Tail = &admin.Tail{Term: uint64(status.LastTerm), Messages: counts.Present(), NextOffset: counts.In}
+	if ref := status.Damage.Shared; ref != (raftstore.BodyRef{}) {
+		q.Read(func(s *queue.State) {
+			if offset, found := s.OffsetOf(queue.Ref{Term: uint64(ref.Term), Seq: ref.Seq}); found {
+				g.Damage.Offset = &offset
+			}
+		})
+	}
 	if live, ok := o.Live(g.ID); ok {
 		g.Live = &live
 		terms := lists.Map(q.TermStarts(), func(t engine.TermStart) admin.TermStart { return admin.TermStart(t) })

@@ -101,11 +101,20 @@ func (c *consumer) writeEvents(ctx context.Context, stream io.Writer, buf []byte
 			continue
 		}
 		var err error
+		deferred := len(c.later)
 		if c.window.paced() && e.Kind == queue.Assigned && e.Length > wire.InlineMax {
 			buf, events, err = c.writeLarge(ctx, stream, buf, events[i:])
 			i = 0
 		} else {
 			buf, err = c.eventFrame(ctx, stream, buf, *e)
+		}
+		if err == nil && deferred == 0 && len(c.later) == 1 {
+			err = write(stream, buf) // the client can settle these during the wait
+			buf = buf[:0]
+			if err == nil && c.awaitRepair(ctx, events[i:]) {
+				c.later = nil
+				i-- // the same event again
+			}
 		}
 		if err != nil {
 			c.putBack(events[i+1:])

@@ -56,4 +56,6 @@ const (
 	ShortagePause = 10 * time.Millisecond
 	// repairRetry is the time between two attempts to deliver a message whose body is being repaired.
 	repairRetry = 250 * time.Millisecond
+	// repairPoll is the same while later messages wait for it.
+	repairPoll = 20 * time.Millisecond
 )

@@ -94,6 +94,8 @@ type GroupDamage struct {
 	// Why describes the first unrepaired damage. Stays is why the replica must be rebuilt. Either may be "".
 	Why   string `json:"why"`
 	Stays string `json:"stays"`
+	// Offset is that of a damaged message that no replica has sent, and that another one cannot read either.
+	Offset *uint64 `json:"offset,omitempty"`
 }
 
 // Replication is what a replica knows of the others.

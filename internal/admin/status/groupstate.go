@@ -120,6 +120,7 @@ func (c *Cluster) reportedState(v *view) GroupState {
 	}
 	if v.queue != nil && (s.Health == Healthy || s.Health == Degraded || s.Health == Changing) {
 		c.judgeLost(v.queue, &s)
+		s.judgeSharedDamage(v)
 	}
 	return s
 }
@@ -136,6 +137,20 @@ func (c *Cluster) judgeDamage(v *view, s *GroupState) {
 		s.Remedy = "look at that node's disk; its replica is rebuilt from the others"
 	default:
 		s.Remedy = "wait: it is repaired from the other replicas"
+	}
+}
+
+// judgeSharedDamage names a message that the replicas cannot repair. It also holds up a replica that is being built.
+func (s *GroupState) judgeSharedDamage(v *view) {
+	for _, r := range v.damaged {
+		if offset := r.Damage.Offset; offset != nil {
+			s.Health = Degraded
+			s.Why = fmt.Sprintf("the message at offset %d is damaged on every replica that answers, and is not delivered",
+				*offset)
+			s.Remedy = fmt.Sprintf("start any node that is down; if none is, close the consumer that holds the message, "+
+				"and delete it with `weida remove %s --offset %d`", v.queue.Metadata.Name, *offset)
+			return
+		}
 	}
 }
 

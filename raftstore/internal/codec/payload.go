@@ -72,8 +72,7 @@ type Want struct {
 	Body  segment.Commit // of a loose inline body, only Ref is set
 	// Loose means that a snapshot holds the body. A snapshot has no length or digest for an inline body.
 	Loose bool
-	// Survey asks for a LackingFrame where one applies. An AbsentFrame may also mean a failure that passes. Only nodes
-	// that know histories accept the flag.
+	// Survey asks for a LackingFrame where one applies. An AbsentFrame may also mean a failure that passes.
 	Survey bool
 }
 
