@@ -333,7 +333,7 @@ func TestRedriveFailsABackup(t *testing.T) {
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		ctx, c := t.Context(), startTestCluster(t, 3)
-		c.MakeQueue("other", control.QueueSpec{})
+		c.MakeQueue("other", control.QueueSpec{Replicas: 3})
 		b := &backupRun{api: c.api, Options: Options{Timeout: time.Minute}}
 		checkAfter := func(redriven int) error {
 			before, err := c.api.List(ctx, control.KindQueue)
