@@ -33,7 +33,8 @@ func TestRoutedMarksLastUntilTheyAreForgotten(t *testing.T) {
 	if !slices.Equal(routed, []bool{true, false, true, false}) || s.ClusterVersion() != feature.HandOver {
 		t.Errorf("the marks are %v, and the state needs version %d", routed, s.ClusterVersion())
 	}
-	if apply(Command{Kind: ForgetRouted, Move: &MoveRequest{Offsets: []uint64{0, 2}}}); s.HasRouted() {
+	apply(Command{Kind: ForgetRouted, Move: &MoveRequest{Offsets: []uint64{0, 2}}})
+	if s.HasRouted() {
 		t.Error("a mark is left")
 	}
 }

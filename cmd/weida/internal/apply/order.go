@@ -39,8 +39,8 @@ func inRounds(ctx context.Context, a *adminclient.Client, all []*adminclient.Man
 	return harmfulPoliciesLast(ctx, a, rounds)
 }
 
-// harmfulPoliciesLast gives the policies that have harms a last round, if that avoids a harm and adds none. Another
-// manifest may protect a queue from them, or take over what they no longer match.
+// harmfulPoliciesLast gives the policies that have harms a last round, if that helps and adds no harm. Another
+// manifest may protect a queue from them, take over what they no longer match, or bind their dead-letter exchange.
 func harmfulPoliciesLast(ctx context.Context, a *adminclient.Client, rounds [][]*adminclient.Manifest,
 ) [][]*adminclient.Manifest {
 	count := func(rounds [][]*adminclient.Manifest) map[*adminclient.Manifest]int {
@@ -77,7 +77,12 @@ func harmfulPoliciesLast(ctx context.Context, a *adminclient.Client, rounds [][]
 	other = append(other, lists.Filter(all, isHarmful))
 	after := count(other)
 	isWorse := func(m *adminclient.Manifest) bool { return after[m] > before[m] }
-	if after == nil || maps.Equal(after, before) || slices.ContainsFunc(all, isWorse) {
+	bound := boundExchanges(all)
+	awaitsBindings := func(m *adminclient.Manifest) bool {
+		return isHarmful(m) && bound[routeOf(m.Kind, m.Spec).deadLetters]
+	}
+	helps := !maps.Equal(after, before) || slices.ContainsFunc(all, awaitsBindings)
+	if after == nil || !helps || slices.ContainsFunc(all, isWorse) {
 		return rounds
 	}
 	return other
