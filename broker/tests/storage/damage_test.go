@@ -211,8 +211,7 @@ func TestLostFileIsFoundByReading(t *testing.T) {
 			r.LedBy(v.name, 0)
 			r.Until("its files are closed", func() bool { return !isOpen(t, v.path) })
 			harm(t, v.how, v.path)
-			got := r.Consume(c, v.name, len(v.sent)) // one that waited for its body comes later
-			if slices.Sort(got); !slices.Equal(got, slices.Sorted(slices.Values(v.sent))) {
+			if got := r.Consume(c, v.name, len(v.sent)); !slices.Equal(got, v.sent) {
 				t.Errorf("%s: the %d messages are not the %d that were sent", v.name, len(got), len(v.sent))
 			}
 		}

@@ -8,6 +8,7 @@ import (
 
 	"weida/broker/control"
 	"weida/internal/lists"
+	"weida/internal/text/shell"
 )
 
 const (
@@ -148,7 +149,7 @@ func (s *GroupState) judgeSharedDamage(v *view) {
 			s.Why = fmt.Sprintf("the message at offset %d is damaged on every replica that answers, and is not delivered",
 				*offset)
 			s.Remedy = fmt.Sprintf("start any node that is down; if none is, close the consumer that holds the message, "+
-				"and delete it with `weida remove %s --offset %d`", v.queue.Metadata.Name, *offset)
+				"and delete it with `weida remove %s --offset %d`", shell.Quote(v.queue.Metadata.Name), *offset)
 			return
 		}
 	}
