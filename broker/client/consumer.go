@@ -21,6 +21,9 @@ type ConsumerOptions struct {
 	// queue has an ack timeout or a limit of attempts, the delivery that was taken last counts too, until the next is
 	// requested. An ack timeout also runs while a delivery waits to be taken, so keep the credit small then.
 	Credit int
+	// TimedCredit, unless it is 0, replaces Credit while the queue has an ack timeout. A delivery that waits behind a
+	// large body has not arrived, so it cannot be extended.
+	TimedCredit int
 	// Limit ends Deliveries after this many messages. Zero means no limit.
 	Limit uint64
 	// Patience is how long the consumer tries to reconnect; the default is 30 s. If it is negative, the consumer ends
@@ -277,6 +280,7 @@ func (k *Consumer) takeLocked() *Delivery {
 		k.grantLocked(a, 0)
 	}
 	a.taken++
+	a.knowsPolicy = true
 	if d.timedOut {
 		k.drop(d)
 		a.limit = max(a.limit, a.limit+1) // no limit stays no limit

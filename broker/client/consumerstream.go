@@ -31,6 +31,8 @@ type consumerStream struct {
 	manual    manualCredit
 	fetch     fetchWindow
 	seen      *wire.Redelivery // the notice for the next delivery, or nil
+
+	knowsPolicy bool // a delivery was taken, which any POLICY has preceded
 }
 
 // attach makes o the current stream and grants credit on it, counted from the subscription's deliveries so far. last is
@@ -90,8 +92,12 @@ func (k *Consumer) grantLocked(a *consumerStream, inHand uint64) {
 		k.grantAllowedLocked(a)
 		return
 	}
-	want := min(a.taken+k.credit-inHand, a.limit)
-	if want > a.granted && ((want-a.granted)*2 >= k.credit || want == a.limit) && !k.withdrawing {
+	credit := k.credit
+	if k.o.TimedCredit > 0 && (k.policy.AckTimeout > 0 || !a.knowsPolicy) {
+		credit = uint64(k.o.TimedCredit)
+	}
+	want := min(a.taken+credit-inHand, a.limit)
+	if want > a.granted && ((want-a.granted)*2 >= credit || want == a.limit) && !k.withdrawing {
 		a.granted = want
 		a.buf = wire.Append(a.buf, &wire.Credit{Limit: want})
 		k.writeNowLocked(a)

@@ -35,6 +35,7 @@ func newSub() *cobra.Command {
 	_ = cmd.RegisterFlagCompletionFunc("settle", completeFlag("accept", "release", "reject", "none")) // the flag exists
 	return runWithOutput(cmd, func(args []string, asJSON bool) error {
 		f.JSON = asJSON
+		f.StatesCredit = cmd.Flags().Changed("credit")
 		return explainExchange(cmd, args[0], messages.Consume(cmd.Context(), remoteOf(cmd), args[0], f))
 	})
 }

@@ -27,7 +27,7 @@ type SubOptions struct {
 	Subscription, Settle, Out string
 	Count                     uint64
 	Credit                    int
-	JSON                      bool
+	StatesCredit, JSON        bool
 	Delay                     time.Duration // of a release; 0 leaves it to the queue's backoff
 }
 
@@ -37,6 +37,9 @@ func (f SubOptions) consumerOptions() client.ConsumerOptions {
 	o := client.ConsumerOptions{Subscription: f.Subscription, Credit: f.Credit, Limit: f.Count}
 	if f.Settle != "none" {
 		o.Patience = remote.RetryTime
+	}
+	if f.removes() && f.Out == "-" && isPipe(os.Stdout) && !f.StatesCredit {
+		o.TimedCredit = 1
 	}
 	return o
 }
