@@ -164,7 +164,11 @@ func (r *removal) removeBindings(list []routing.Binding) {
 func (r *removal) afterUnbind(name string) {
 	e, _ := r.State.Exchange(name)
 	switch uid := e.Metadata.UID; {
-	case r.lost[uid] == 0 || r.deleted[uid] || r.lost[uid] < r.routes.LenFrom(uid):
+	case r.lost[uid] == 0 || r.deleted[uid]:
+	case r.lost[uid] < r.routes.LenFrom(uid):
+		if t := routing.Type(e.Spec.Type); t != routing.Fanout && !t.Hashes() && e.Spec.AlternateExchange == "" {
+			r.strandDelayed(name)
+		}
 	case e.Spec.AutoDelete:
 		r.warn("exchange/%s has autoDelete, so it is deleted with its last binding", name)
 		r.deleteDelayed(name)

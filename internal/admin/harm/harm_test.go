@@ -185,7 +185,9 @@ func TestDelayedMessagesNeedTheirRoute(t *testing.T) {
 	c.bind("later", "", control.Binding{Queue: "q", Key: "a"}, control.Binding{Queue: "q", Key: "b"})
 	wantHarms(t, c.judge(c.mutation(control.KindQueue, "q", delivery(`"maxLength":25`))), "up to 20 messages")
 	unbind := &control.Bind{Exchange: "later", Bindings: []control.Binding{{Queue: "q", Key: "a"}}}
-	wantHarms(t, Judge(Change{Unbind: unbind}, c.facts()))
+	wantHarms(t, Judge(Change{Unbind: unbind}, c.facts()), "it has 20 messages")
 	unbind.Bindings = append(unbind.Bindings, control.Binding{Queue: "q", Key: "b"})
-	wantHarms(t, Judge(Change{Unbind: unbind}, c.facts()), "drops the 20 messages")
+	wantHarms(t, Judge(Change{Unbind: unbind}, c.facts()), "it has 20 messages")
+	c.apply(control.KindExchange, "later", `{"delayed":true,"alternateExchange":"rest"}`)
+	wantHarms(t, Judge(Change{Unbind: unbind}, c.facts()))
 }

@@ -172,7 +172,8 @@ func (c queueChange) attempts() {
 	}
 }
 
-// ackTimeout judges a first ack timeout, which also holds for the open deliveries. A changed one leaves their deadlines.
+// ackTimeout judges a first ack timeout, which also holds for the open deliveries. A changed one leaves
+// their deadlines.
 func (c queueChange) ackTimeout() {
 	now := &c.after.Delivery
 	if c.before.Delivery.AckTimeout != 0 || now.AckTimeout == 0 || now.MaxAttempts == 0 {

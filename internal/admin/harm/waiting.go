@@ -79,17 +79,17 @@ func (j *judge) arrivals(q *control.Queue, after *control.DeliveryPolicy) {
 	}
 }
 
-// strandDelayed judges the messages that wait in a delayed exchange which loses its last route.
+// strandDelayed judges the messages that wait in a delayed exchange which may no longer route them.
 func (j *judge) strandDelayed(exchange string) {
 	q, exists := j.State.DelayQueue(exchange)
 	if !exists {
 		return
 	}
-	const text = "exchange/%s has no route left, so it drops %s that it delays"
+	const text = "exchange/%s drops each delayed message that no binding matches any more; it has %s"
 	switch live := j.Live(&q); {
 	case live == nil:
-		j.harm(status.HarmMessages, text, exchange, "any messages")
+		j.harm(status.HarmMessages, text, exchange, "an unknown number")
 	case live.Present() > 0:
-		j.harm(status.HarmMessages, text, exchange, "the "+countOfMessages(live.Present()))
+		j.harm(status.HarmMessages, text, exchange, countOfMessages(live.Present()))
 	}
 }
