@@ -10,6 +10,7 @@ import (
 	"weida/cmd/weida/internal/apply"
 	"weida/cmd/weida/internal/archive"
 	"weida/internal/admin/wording"
+	"weida/internal/protocol/routing"
 )
 
 // An auto-delete queue ends after its last consumer. A restored one has had no consumer, and its subscriber may never
@@ -52,6 +53,28 @@ func (r *restoreRun) skipServerNamed(b *archive.Backup) {
 			kind, name := apply.TargetOf(control.Binding(one))
 			return kind == control.KindQueue && skipped[name]
 		})
+	}
+}
+
+// skipHashBindings removes from b the bindings from hashing exchanges to auto-delete queues. Such a queue would take
+// the keys of the running workers. A worker that returns binds its queue again.
+func (r *restoreRun) skipHashBindings(b *archive.Backup) {
+	autoDelete := make(map[string]bool)
+	for _, q := range b.Queues {
+		autoDelete[q.Name] = specOf[control.QueueSpec](q.Spec).Lifetime.AutoDelete
+	}
+	for i := range b.Resources {
+		e := &b.Resources[i]
+		if control.Kind(e.Kind) != control.KindExchange || !routing.Type(specOf[control.ExchangeSpec](e.Spec).Type).Hashes() {
+			continue
+		}
+		all := len(e.Bindings)
+		e.Bindings = slices.DeleteFunc(e.Bindings, func(one archive.Binding) bool { return autoDelete[one.Queue] })
+		if n := uint64(all - len(e.Bindings)); n > 0 {
+			r.skipped = append(r.skipped, Line{Kind: control.KindExchange, Name: e.Name, Result: "skipped", Notes: []string{
+				"only " + wording.Amount(n, "binding") + " to auto-delete queues, which would take keys without a consumer",
+			}})
+		}
 	}
 }
 

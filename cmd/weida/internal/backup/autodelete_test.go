@@ -58,3 +58,24 @@ func TestRestoreOfSubscribersQueues(t *testing.T) {
 		}
 	})
 }
+
+func TestRestoredAutoDeleteQueueTakesNoKeys(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		source, target := startTestCluster(t, 1), startTestCluster(t, 1)
+		source.MakeQueue("worker", control.QueueSpec{Lifetime: control.Lifetime{AutoDelete: true}})
+		source.MakeQueue("lasting", control.QueueSpec{})
+		source.MakeExchange("spread", "x-consistent-hash",
+			control.Binding{Queue: "worker", Key: "1"}, control.Binding{Queue: "lasting", Key: "1"})
+		r := &restoreRun{api: target.api, client: target.client, producer: "restore-test"}
+		r.Timeout = inprocess.Timeout
+		steps, err := r.plan(target.Ctx, source.backUpAll())
+		succeed(t, err)
+		succeed(t, r.execute(target.Ctx, steps))
+		bound, err := target.api.Bindings(target.Ctx, "spread", adminclient.ListOptions{})
+		succeed(t, err)
+		if len(bound) != 1 || bound[0].Queue != "lasting" || len(r.skipped) != 1 {
+			t.Errorf("the bindings are %+v, and the report has %+v", bound, r.skipped)
+		}
+	})
+}

@@ -106,6 +106,7 @@ func (r *restoreRun) plan(ctx context.Context, b *archive.Backup) ([]*restoreSte
 		return nil, err
 	}
 	r.skipServerNamed(b)
+	r.skipHashBindings(b)
 	if err := r.convert(ctx, b); err != nil {
 		return nil, err
 	}
