@@ -15,8 +15,9 @@ import (
 	"weida/internal/protocol/routing"
 )
 
-// A hash gives each message to one queue. An auto-delete queue that has lost its last consumer would be deleted with
-// such messages, so it hands them over to the queues that have their keys now. docs/internals/design.md has the rules.
+// A hash gives each message to one queue. An auto-delete queue goes on taking them until it is known that its last
+// consumer is gone. It hands those over to the queues that have their keys now, because it is about to be deleted.
+// docs/internals/design.md has the rules.
 
 // SetRouter says that the producer stores the copies of this cluster's exchanges.
 func (p *Producer) SetRouter() { p.ofRouter = true }
@@ -35,14 +36,8 @@ func (q *Queue) MayHandOver() bool { return read(q, mayHandOver) }
 
 func mayHandOver(s *queue.State) bool { return s.HasRouted() && s.Ownerless() }
 
-// handOverGroup is consecutive messages of one target. A worker may have seen all of them, or none.
-type handOverGroup struct {
-	redriveGroup
-	seen bool
-}
-
-// HandOver moves the messages that a hash has given to this queue to its successors, while MayHandOver holds. It returns
-// nil if it has left none that has a successor. A target that fails holds up no other.
+// HandOver moves the messages that a hash has given to this queue to its successors, while MayHandOver holds. It
+// returns nil if it has left none that has a successor. A target that fails holds up no other.
 func (m *Mover) HandOver(ctx context.Context) error {
 	if f := m.handOver(ctx); f != nil {
 		m.closeStream()
@@ -78,10 +73,9 @@ func (m *Mover) handOver(ctx context.Context) (first *moveFailure) {
 	return first
 }
 
-// groupBySuccessor returns the groups of the messages that have a successor, and the offsets of those that have none.
-// The groups of one target are in order.
-func (m *Mover) groupBySuccessor(page []queue.Message) (groups []*handOverGroup, staying []uint64) {
-	last := make(map[uint64]*handOverGroup)
+// groupBySuccessor returns the messages of each successor, and the offsets of those that have none.
+func (m *Mover) groupBySuccessor(page []queue.Message) (groups []*redriveGroup, staying []uint64) {
+	byUID := make(map[uint64]*redriveGroup)
 	for i := range page {
 		msg := &page[i]
 		if !msg.Routed || msg.Open || msg.Dead != 0 {
@@ -92,11 +86,12 @@ func (m *Mover) groupBySuccessor(page []queue.Message) (groups []*handOverGroup,
 			staying = append(staying, msg.Offset)
 			continue
 		}
-		seen := msg.Attempt > 0 || msg.Seen || queue.IsRestoredMover(msg.Producer)
-		g := last[target.Metadata.UID]
-		if g == nil || g.seen != seen {
-			g = &handOverGroup{redriveGroup{target: target, allowDrops: true}, seen}
-			last[target.Metadata.UID] = g
+		g := byUID[target.Metadata.UID]
+		if g == nil {
+			// No offset is reused within a leader's term. A queue with a time to live of 0 never has room.
+			x := &queue.Selection{Term: math.MaxUint64, Groups: []uint64{0}, SkipGone: true, SkipHeld: true}
+			g = &redriveGroup{target: target, selection: x, allowDrops: target.Spec.Delivery.TTLZero}
+			byUID[target.Metadata.UID] = g
 			groups = append(groups, g)
 		}
 		g.messages = append(g.messages, msg)
@@ -125,21 +120,20 @@ func (m *Mover) successorOf(msg *queue.Message) (target control.Queue, found boo
 }
 
 // handOverGroup moves as many of a group's messages as the target has room for. It fails unless those are all.
-func (m *Mover) handOverGroup(ctx context.Context, g *handOverGroup) *moveFailure {
-	req := &queue.MoveRequest{Target: g.target.Metadata.UID, Stamp: queue.MoveStamp{Routed: true, Restored: g.seen}}
+func (m *Mover) handOverGroup(ctx context.Context, g *redriveGroup) *moveFailure {
+	req := &queue.MoveRequest{Target: g.target.Metadata.UID, Stamp: queue.MoveStamp{Routed: true, Restored: true}}
 	if f := m.finish(ctx); f != nil && !f.takenBack { // an earlier move
 		return f
 	}
 	if f := m.open(ctx, m.producerOn(&g.target, &req.Stamp)); f != nil {
 		return f
 	}
-	offsets, noRoom := m.fitting(ctx, &g.redriveGroup)
+	offsets, noRoom := m.fitting(ctx, g)
 	if len(offsets) == 0 {
 		return noRoom
 	}
-	// No offset is reused within a leader's term.
-	x := &queue.Selection{Offsets: offsets, Term: math.MaxUint64, Groups: []uint64{0}, SkipGone: true, SkipHeld: true}
-	if _, f := m.begin(ctx, req, x); f != nil {
+	g.selection.Offsets = offsets
+	if _, f := m.begin(ctx, req, g.selection); f != nil {
 		return f
 	}
 	if f := cmp.Or(m.finish(ctx), noRoom); f != nil {

@@ -107,6 +107,7 @@ func (m *model) apply(c Command) []Effect {
 	var out []Effect
 	next := m.next
 	m.extended = m.extended || c.Extended()
+	defer m.forgetRoutedAfter()()
 	switch c.Kind {
 	case Publish, PublishFrom, PublishClaimed:
 		out = m.publish(c)
@@ -158,6 +159,22 @@ func (m *model) apply(c Command) []Effect {
 		}
 	}
 	return out
+}
+
+// forgetRoutedAfter returns a function that forgets the routed messages if the last consumer has left meanwhile, and
+// none was suspended.
+func (m *model) forgetRoutedAfter() func() {
+	attached := func(sub *modelSub) bool { return sub.session != 0 && !sub.poll && !IsPull(sub.id) }
+	consumes := func(sub *modelSub) bool { return attached(sub) && !sub.cancelled }
+	present := slices.ContainsFunc(m.subs, consumes) &&
+		!slices.ContainsFunc(m.subs, func(sub *modelSub) bool { return attached(sub) && sub.suspended })
+	return func() {
+		if present && !slices.ContainsFunc(m.subs, consumes) {
+			for _, msg := range m.messages {
+				msg.routed = false
+			}
+		}
+	}
 }
 
 // exceeds reports whether the ready messages and some more are beyond a maximum length.

@@ -38,8 +38,8 @@ type MoveStamp struct {
 	// Due says that the messages are those of a delayed exchange, and no dead letters. Their producer id vouches for
 	// the headers that name an origin only with TrustedOrigin. Both need cluster version 12.
 	Due, TrustedOrigin bool
-	// Restored says that a worker may have seen the messages: with Due, because a restore has stored them, and in a
-	// hand-over, because they were delivered. Their producer id says so too.
+	// Restored says that a worker may have seen the messages: a restore has stored them for their due time, or
+	// they are handed over. Their producer id says so too.
 	Restored bool
 	// Routed says that a node has written the exchange in the messages' headers, and that their target may route them
 	// again. Their producer id says so too. A move of selected messages with this flag is a hand-over.
@@ -99,7 +99,7 @@ func (m *MoveStamp) suits(dead bool) bool {
 	if dead {
 		return !m.MarksReturns && (m.Due || (!m.TrustedOrigin && !m.Restored))
 	}
-	return *m == MoveStamp{MarksReturns: true} || *m == MoveStamp{Routed: true, Restored: m.Restored}
+	return *m == MoveStamp{MarksReturns: true} || *m == MoveStamp{Routed: true, Restored: true}
 }
 
 // append leaves out the flags.

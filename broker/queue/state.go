@@ -132,7 +132,11 @@ func (s *State) Apply(c Command, out []Effect) []Effect {
 	case Remove:
 		out = s.removeSelected(c.Selection, out)
 	default:
+		present := s.HasRouted() && s.subs.allPresent()
 		out = s.applyToSubscriptions(&c, out)
+		if present && !slices.ContainsFunc(s.subs.list, (*subscription).consumes) {
+			s.backlog.routed.clear()
+		}
 	}
 	s.subs.idle = false
 	return s.dropOldest(s.assign(out))

@@ -55,7 +55,6 @@ type Message struct {
 	// TrustedOrigin says that a mover or an admin wrote the headers that name its origin, if it has any.
 	TrustedOrigin bool
 	Routed        bool   // it was published with Command.Routed
-	Seen          bool   // an application has seen it in a delivery that used no attempt
 	Age           uint64 // of a restored message: how long before Published it was first published, in milliseconds
 	Error         string // the last one that a handler has reported, or ""
 
@@ -167,7 +166,6 @@ func (s *State) describe(offset uint64, m message) Message {
 	}
 	msg.TrustedOrigin, msg.Age = b.hasTrustedOrigin(offset, msg.Producer), e.ageAt(offset, msg.Published)
 	msg.Routed = b.routed.len > 0 && b.routed.has(offset)
-	msg.Seen = b.isSeen(offset)
 	if offset < e.spared.end() {
 		msg.SparedTTL = s.ttlOf(offset)
 	}

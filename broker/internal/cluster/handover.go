@@ -31,10 +31,6 @@ func (ms *Movers) handOver(ctx context.Context, q *engine.Queue) (err error) {
 	return err
 }
 
-// handOverLead is how long an ownerless queue keeps its keys, so that later messages stay behind those that it hands
-// over.
-const handOverLead = 5 * time.Second
-
 // handOvers runs a hand-over whenever an ownerless queue may need one. One goroutine at a time calls its methods.
 type handOvers struct {
 	movers  *Movers
@@ -43,13 +39,15 @@ type handOvers struct {
 	last    map[*engine.Queue]*handOverRun
 }
 
-// handOverRun is one hand-over of a queue.
+// handOverRun is one hand-over of a queue. Its last two fields are set before done is closed.
 type handOverRun struct {
-	done chan struct{}
-	next time.Time // the earliest start of the next one; set before done is closed
+	done   chan struct{}
+	failed bool
+	next   time.Time // the earliest start of the next one
 }
 
-// advance starts the hand-over that a queue needs. It reports whether the queue keeps its keys for now.
+// advance starts the hand-over that a queue needs. It reports whether the queue keeps its keys for now. It does so until
+// one hand-over has succeeded, so that later messages stay behind the earlier ones of their keys.
 func (h *handOvers) advance(ctx context.Context, q *engine.Queue) (keepsKeys bool) {
 	last := h.last[q]
 	switch {
@@ -57,23 +55,23 @@ func (h *handOvers) advance(ctx context.Context, q *engine.Queue) (keepsKeys boo
 		return false
 	case last != nil && !wait.Closed(last.done):
 		return true
-	case (last != nil && time.Now().Before(last.next)) || !h.movers.mayHandOver(q):
+	case !h.movers.mayHandOver(q):
 		return false
+	case last != nil && time.Now().Before(last.next):
+		return last.failed
 	}
 	run := &handOverRun{done: make(chan struct{})}
 	h.last[q] = run
 	h.running.Go(func() {
-		ctx, cancel := context.WithTimeout(ctx, handOverLead)
-		defer cancel()
 		began := time.Now()
-		err := h.movers.handOver(ctx, q) // the expirer reports a failure
-		if counts := q.Counts(); err != nil || counts.Unsettled+counts.Dead > 0 {
+		run.failed = h.movers.handOver(ctx, q) != nil // the expirer repeats it, and reports the failure
+		if counts := q.Counts(); run.failed || counts.Unsettled+counts.Dead > 0 {
 			run.next = time.Now().Add(retryWait(began))
 		}
 		close(run.done)
 		h.ended(uint64(q.ID()))
 	})
-	return last == nil
+	return last == nil || last.failed
 }
 
 // retryWait is the wait after a hand-over that has left messages. It may have read the whole backlog.

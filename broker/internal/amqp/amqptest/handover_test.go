@@ -10,10 +10,25 @@ import (
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
+	"weida/internal/testbed/inprocess"
 	"weida/internal/testbed/virtual"
 )
 
-// An auto-delete queue that has lost its consumer hands its hashed messages over to the queues that have their keys now.
+// An auto-delete queue whose consumer has fallen silent hands its hashed messages over to the queues that have their
+// keys now.
+
+// killWithQueue kills the third node while it leads a queue. No other leader then hears that its consumers stop.
+func (r rig) killWithQueue(network *inprocess.Relayed, queue string) {
+	r.T.Helper()
+	uid, node := r.Queue(queue).Metadata.UID, r.Nodes[2]
+	r.Until("the third node leads "+queue, func() bool {
+		_ = node.Transfer(r.Ctx, uid, node.Local().Node, false) // until it has worked
+		return r.leaderOf(queue) == 2
+	})
+	time.Sleep(time.Second) // its consumers have resumed
+	r.Check(network.Network.Kill(2))
+	r.Stop(2)
+}
 
 func TestJobsOfADeadNodeReachTheOtherWorker(t *testing.T) {
 	t.Parallel()
@@ -40,8 +55,7 @@ func TestJobsOfADeadNodeReachTheOtherWorker(t *testing.T) {
 					amqp091.Table{"x-message-ttl": 500, "x-dead-letter-exchange": "spread"})))
 				r.Check(p.QueueBind("waits", "", way, false, nil))
 			}
-			r.Check(network.Network.Kill(2))
-			r.Stop(2)
+			r.killWithQueue(network, "dies")
 			const rounds = 30
 			for n := range rounds * jobKeys {
 				send(n)
@@ -52,82 +66,87 @@ func TestJobsOfADeadNodeReachTheOtherWorker(t *testing.T) {
 	}
 }
 
-// startStuckWorker returns a worker with an auto-delete queue that takes one job, and never settles it.
-func (r rig) startStuckWorker(queue string) hashWorker {
-	r.T.Helper()
-	conn, socket := r.connectWithSocket(r.url(2), time.Minute)
-	ch := r.channel(conn)
-	r.Check(errorOf(ch.QueueDeclare(queue, false, true, false, false, nil)))
-	r.Check(ch.ExchangeDeclare("spread", "x-consistent-hash", true, false, false, false, nil))
-	r.Check(ch.QueueBind(queue, "1", "spread", false, nil))
-	r.Check(ch.Qos(1, 0, false))
-	jobs, err := ch.Consume(queue, "stuck", false, false, false, false, nil)
-	r.Check(err)
-	return hashWorker{ch, socket, jobs}
+// stuckRig has a worker on the third node with the auto-delete queue "stuck". It takes one job, and never settles it.
+type stuckRig struct {
+	rig
+	network *inprocess.Relayed
+	stuck   hashWorker
+	p       publisher
 }
 
-func TestHandOverMarksWhatWasDelivered(t *testing.T) {
+// startStuck publishes some jobs, which all reach that worker's queue.
+func startStuck(t *testing.T, jobs int) stuckRig {
+	t.Helper()
+	r, network := startRelayed(t)
+	conn, socket := r.connectWithSocket(r.url(2), time.Minute)
+	ch := r.channel(conn)
+	r.Check(errorOf(ch.QueueDeclare("stuck", false, true, false, false, nil)))
+	r.Check(ch.ExchangeDeclare("spread", "x-consistent-hash", true, false, false, false, nil))
+	r.Check(ch.QueueBind("stuck", "1", "spread", false, nil))
+	r.Check(ch.Qos(1, 0, false))
+	s := stuckRig{r, network, hashWorker{ch, socket, r.subscribe(ch, "stuck")}, r.publisher(r.connect(0))}
+	s.p.spread(0, jobs)
+	receive(r, s.stuck.jobs)
+	return s
+}
+
+func (r stuckRig) killNode() { r.killWithQueue(r.network, "stuck") }
+
+func TestHandOverMarksItsMessages(t *testing.T) {
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
-		r := start(t, 3)
-		stuck, p := r.startStuckWorker("stuck"), r.publisher(r.connect(0))
-		p.spread(0, 600)
-		receive(r, stuck.jobs)
-		next := r.startWorker(1, "next", false) // it has taken some keys before the end of the first
-		r.Check(stuck.socket.Close())
-		r.expect(next.jobs, true, 0)
-		for n := 1; n < 600; n++ {
-			r.expect(next.jobs, false, n)
-		}
+		r := startStuck(t, 600)
+		next := r.startWorker(1, "next", false) // it takes some keys before the end of the first
+		r.killNode()
 		r.AwaitGone("stuck")
+		for n := range 600 {
+			r.expect(next.jobs, true, n)
+		}
 	})
 }
 
-func TestCancelHandsTheBacklogOver(t *testing.T) {
+func TestWorkerThatReconnectsKeepsItsBacklog(t *testing.T) {
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
-		r := start(t, 3)
-		stuck, p := r.startStuckWorker("stuck"), r.publisher(r.connect(0))
-		p.spread(0, 3)
-		first := receive(r, stuck.jobs)
-		next := r.startWorker(1, "next", false)
-		r.Check(stuck.Cancel("stuck", false))
-		r.Check(first.Ack(false))
-		r.Check(stuck.Close())
-		r.expect(next.jobs, false, 1, 2)
-		r.AwaitGone("stuck")
+		r := startStuck(t, 3)
+		r.startWorker(1, "next", false)
+		r.Check(r.stuck.socket.Close())
+		time.Sleep(3 * time.Second)
+		again := r.startWorker(0, "stuck", false)
+		r.expect(again.jobs, true, 0)
+		r.expect(again.jobs, false, 1, 2)
 	})
 }
 
 func TestOwnerlessQueueWaitsForRoomInItsSuccessor(t *testing.T) {
 	t.Parallel()
-	virtual.Test(t, func(t *testing.T) {
-		r := start(t, 3)
-		stuck, p := r.startStuckWorker("stuck"), r.publisher(r.connect(0))
-		p.spread(0, 10)
-		r.Check(errorOf(p.QueueDeclare("small", true, false, false, false,
-			amqp091.Table{"x-max-length": 3, "x-overflow": "reject-publish"})))
-		r.Check(p.QueueBind("small", "1", "spread", false, nil))
-		receive(r, stuck.jobs)
-		r.Check(stuck.socket.Close())
-		time.Sleep(time.Minute)
-		r.Stop(2) // which may lead the queue
-		jobs := r.subscribe(p.Channel, "small")
-		r.expect(jobs, true, 0)
-		r.expect(jobs, false, 1, 2, 3, 4, 5, 6, 7, 8, 9)
-		r.AwaitGone("stuck")
-	})
+	for _, overflow := range []string{"reject-publish", "drop-head"} {
+		virtual.Run(t, overflow, func(t *testing.T) {
+			r := startStuck(t, jobKeys)
+			r.Check(errorOf(r.p.QueueDeclare("small", true, false, false, false,
+				amqp091.Table{"x-max-length": 3, "x-overflow": overflow})))
+			r.Check(r.p.QueueBind("small", "1", "spread", false, nil))
+			r.killNode()
+			time.Sleep(time.Minute)
+			jobs := r.subscribe(r.p.Channel, "small")
+			for n := range jobKeys {
+				r.Check(r.expect(jobs, true, n).Ack(false))
+			}
+			r.AwaitGone("stuck")
+		})
+	}
 }
 
 // The successor has its own copy of a plain message. Any producer can write the header that names an exchange.
 func TestHandOverLeavesWhatNoHashHasRouted(t *testing.T) {
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
-		r := start(t, 3)
-		stuck, p := r.startStuckWorker("stuck"), r.publisher(r.connect(0))
-		p.spread(0, 1)
-		receive(r, stuck.jobs)
+		r := startStuck(t, 1)
+		p := r.p
+		r.MakeExchange("front", control.ExchangeFanout, control.Binding{Exchange: "spread"})
+		p.store("front", "", numbered(4))
 		next := r.startWorker(1, "next", false)
+		r.Bind("front", control.Binding{Queue: "next"}) // the hash is not its only way there now
 		r.MakeExchange("all", control.ExchangeFanout, control.Binding{Queue: "stuck"}, control.Binding{Queue: "next"})
 		p.store("all", "", numbered(1))
 		r.expect(next.jobs, false, 1)
@@ -136,7 +155,7 @@ func TestHandOverLeavesWhatNoHashHasRouted(t *testing.T) {
 		forged := wire.Headers{{Key: wire.HeaderExchange, Value: "spread"}, {Key: wire.HeaderRoutingKey, Value: "1"}}
 		r.Check(errorOf(forger.Publish(t.Context(), client.Message{Headers: forged, Bytes: []byte("2")})))
 
-		r.Check(stuck.socket.Close())
+		r.killNode()
 		r.AwaitGone("stuck")
 		p.spread(3, 4)
 		r.expect(next.jobs, true, 0)

@@ -55,10 +55,9 @@ type job struct {
 }
 
 type arrival struct {
-	number      int
-	by          *subscriber
-	at          time.Time
-	redelivered bool
+	number int
+	by     *subscriber
+	at     time.Time
 }
 
 // fleet is used by one goroutine, apart from mu and what it guards.
@@ -195,7 +194,7 @@ func (f *fleet) consume(sub *subscriber, ch *amqp091.Channel, exchange string, e
 		for d := range deliveries {
 			number, _ := strconv.Atoi(string(d.Body))
 			f.mu.Lock()
-			f.arrivals = append(f.arrivals, arrival{number, sub, time.Now(), d.Redelivered})
+			f.arrivals = append(f.arrivals, arrival{number, sub, time.Now()})
 			f.mu.Unlock()
 			_ = d.Ack(false) // it fails once the subscriber is killed
 		}
@@ -293,10 +292,7 @@ func (f *fleet) audit(j *job) error {
 	f.mu.Unlock()
 	var members int // that have got it, without rest
 	for i, a := range got {
-		twice := func(b arrival) bool {
-			handedOver := a.redelivered && b.by.autoDelete && !b.by.ended.IsZero()
-			return b.by == a.by || (f.hashes && a.by != f.rest && b.by != f.rest && !handedOver)
-		}
+		twice := func(b arrival) bool { return b.by == a.by || (f.hashes && a.by != f.rest && b.by != f.rest) }
 		switch {
 		case a.at.Before(j.routed.from):
 			return fmt.Errorf("job %d is early", j.number)
