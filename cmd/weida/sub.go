@@ -30,7 +30,8 @@ func newSub() *cobra.Command {
 		"with --settle release: deliver the message again after `D`; 0 leaves it to the queue's backoff")
 	cmd.Flags().StringVar(&f.Out, "out", "-", "write each body to the file `DIR`/OFFSET; - is standard output")
 	cmd.Flags().Uint64Var(&f.Count, "count", 0, "stop after `N` messages; 0 is unlimited")
-	cmd.Flags().IntVar(&f.Credit, "credit", 256, "allow `N` deliveries in flight")
+	cmd.Flags().IntVar(&f.Credit, "credit", 256,
+		"allow `N` deliveries in flight; unless it is stated, a pipe gets one message at a time")
 	singleFlag(cmd)
 	_ = cmd.RegisterFlagCompletionFunc("settle", completeFlag("accept", "release", "reject", "none")) // the flag exists
 	return runWithOutput(cmd, func(args []string, asJSON bool) error {

@@ -19,6 +19,8 @@ const (
 	pipePoll = 2 * time.Millisecond
 	// pipeWatch is how long after its first output sub gives each batch pipeGrace. Doing so for ever would limit its rate.
 	pipeWatch = time.Second
+	// pipeSize is the usual capacity of a pipe.
+	pipeSize = 64 << 10
 )
 
 var errBrokenPipe = exit.Silent(statusBrokenPipe)
@@ -26,6 +28,7 @@ var errBrokenPipe = exit.Silent(statusBrokenPipe)
 // pipeState describes the other end of a pipe.
 type pipeState struct {
 	broken bool  // no process can read the pipe
+	full   bool  // a write would wait
 	unread int64 // the bytes in the pipe; for a socket, at least that many
 }
 
@@ -83,8 +86,8 @@ func afterStop(stopped context.Context) func() bool {
 }
 
 // awaitTaken returns once the first end bytes of the output have left its pipe. With mayClose, the reader may end as
-// soon as it has taken them.
-func (o *subOutput) awaitTaken(end int64, mayClose bool) error {
+// soon as it has taken them. It returns errUnread once giveUp is true.
+func (o *subOutput) awaitTaken(end int64, mayClose bool, giveUp func() bool) error {
 	for pause := pipePoll / 32; o.taken.Load() < end; pause = min(2*pause, pipePoll) {
 		written := o.written.Load() // a write in between only makes the result smaller
 		state := stateOfPipe(o.pipe)
@@ -94,11 +97,30 @@ func (o *subOutput) awaitTaken(end int64, mayClose bool) error {
 		case state.broken && (taken < end || !mayClose):
 			return errBrokenPipe
 		case taken >= end:
-		case o.overdue():
+		case giveUp():
 			return errUnread
 		default:
-			time.Sleep(pause)
+			pauseForReader(o.pipe, state, pause)
 		}
 	}
 	return nil
+}
+
+// fitPipe sizes the pipe for the next message. A pipe of one page is full until it is empty, so the system then wakes
+// the writer as soon as the message is taken. A large body gets the usual size.
+func (o *subOutput) fitPipe(length uint64) {
+	size := pipeSize
+	if length < pipeSize/2 {
+		size = os.Getpagesize()
+	}
+	if size != o.pipeSize {
+		o.pipeSize = size
+		resizePipe(o.pipe, size)
+	}
+}
+
+// awaitReader waits until all that is written has left the pipe, the pipe breaks, or giveUp is true. A reader with a
+// buffer takes all that a pipe holds, and loses it if it dies. So the next message must not be written earlier.
+func (o *subOutput) awaitReader(giveUp func() bool) {
+	_ = o.awaitTaken(o.written.Load(), true, giveUp) // the wait before a settle or a store reports the error
 }

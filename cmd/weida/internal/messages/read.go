@@ -76,6 +76,10 @@ func Read(ctx context.Context, cluster remote.Cluster, queue string, o ReadOptio
 	run.dir, run.savedAt, run.nextAt = dir, time.Now(), time.Now()
 	run.watchesPipe = o.Reader != "" && dir == nil && isPipe(os.Stdout)
 	run.out = newSubOutput(ctx, writerFunc(run.write))
+	if run.watchesPipe {
+		run.out.pipe = os.Stdout
+		defer run.out.fitPipe(pipeSize)
+	}
 	err = wording.AsRead(run.printWhileNamed(ctx, conditions))
 	conditions.warnOfPartial()
 	run.ended = true
@@ -167,7 +171,7 @@ func (r *reading) printAll(ctx context.Context, conditions *matcher) error {
 		case m != nil:
 			return fmt.Errorf("interrupted in the body of offset %d", m.Offset)
 		}
-		if err := r.flushBatch(written); err != nil {
+		if err := r.flushBatch(ctx, written); err != nil {
 			return err
 		}
 		if !r.reader.Ready() || time.Since(r.savedAt) >= storeEvery {
@@ -247,6 +251,9 @@ func (r *reading) print(m *client.Record, body io.Reader) (err error) {
 			return err
 		}
 		body = bytes.NewReader(whole)
+	}
+	if r.watchesPipe {
+		r.out.fitPipe(uint64(m.Length))
 	}
 	var path string
 	if r.dir != nil {

@@ -21,9 +21,6 @@ const (
 	pauseMin = 2 * time.Second
 	// closedWait is how long a reader that has lost its name waits to hear that an operator has closed it.
 	closedWait = 2 * time.Second
-	// pipeBatch is the size from which a named reader writes its output to a pipe. A pipe takes a write of up to twice
-	// that size whole or not at all.
-	pipeBatch = 2 << 10
 )
 
 func hasCode(err error, code wire.Code) bool {
@@ -130,14 +127,18 @@ func (r *reading) flush() error {
 	return err
 }
 
-// flushBatch keeps a named reader's buffer to whole messages, and to a few if they go to a pipe. written is the size of
-// the output before the last message.
-func (r *reading) flushBatch(written int64) error {
+// flushBatch keeps a named reader's buffer to whole messages, and its pipe to one. written is the size of the output
+// before the last message.
+func (r *reading) flushBatch(ctx context.Context, written int64) error {
 	split := r.out.written.Load() != written
-	if (r.o.Reader != "" && split) || (r.watchesPipe && r.out.Buffered() >= pipeBatch) {
-		return r.flush()
+	if !r.watchesPipe && (r.o.Reader == "" || !split) {
+		return nil
 	}
-	return nil
+	err := r.flush()
+	if err == nil && r.watchesPipe {
+		r.out.awaitReader(func() bool { return ctx.Err() != nil || r.closed() != nil })
+	}
+	return err
 }
 
 // write writes to standard output. It stops waiting for a pipe when an operator closes the reader.

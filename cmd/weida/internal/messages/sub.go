@@ -2,6 +2,7 @@ package messages
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -174,11 +175,15 @@ func consume(
 		t.size = out.size
 		t.awaitTaken = func(o output) error {
 			defer piped.remove(o.delivery)
-			return out.awaitTaken(o.end, f.Count > 0)
+			return out.awaitTaken(o.end, f.Count > 0, out.overdue)
 		}
 		go piped.keepOpen(ctx, k)
 	}
 	defer func() { err = wording.Distinct(err, t.end()) }()
+	paced := out.pipe != nil && !f.StatesCredit
+	if paced {
+		defer out.fitPipe(pipeSize)
+	}
 	open := 0
 	waiting := time.AfterFunc(terminal.Delay, func() {
 		if terminal.Is(os.Stderr) {
@@ -197,10 +202,17 @@ func consume(
 		}
 		err = t.take(d, func(w *bufio.Writer) error {
 			out.begin()
-			return write(d, w, dir, f.JSON)
+			if !paced {
+				return write(d, w, dir, f.JSON)
+			}
+			out.fitPipe(uint64(d.Length))
+			return cmp.Or(write(d, w, dir, f.JSON), w.Flush())
 		})
 		if err != nil {
 			return err
+		}
+		if paced {
+			out.awaitReader(func() bool { return ctx.Err() != nil })
 		}
 		if open++; f.Settle == "none" && open == queue.RaisedUnsettledMax && f.Count != uint64(open) {
 			fmt.Fprintf(os.Stderr, "%s: %d deliveries are open, which is the limit of a subscription. None was settled, so "+

@@ -27,13 +27,14 @@ const (
 // attempt if the output fails.
 type subOutput struct {
 	*bufio.Writer
-	to      io.Writer
-	stopped context.Context
-	written atomic.Int64 // bytes that have or may have reached the reader
-	taken   atomic.Int64 // of those, the bytes that have left a pipe
-	pipe    *os.File     // nil unless taken is kept
-	overdue func() bool  // see afterStop
-	waiting []printed    // the latest deliveries, in order; only the goroutine that prints uses it
+	to       io.Writer
+	stopped  context.Context
+	written  atomic.Int64 // bytes that have or may have reached the reader
+	taken    atomic.Int64 // of those, the bytes that have left a pipe
+	pipe     *os.File     // nil unless taken is kept
+	pipeSize int          // as fitPipe has set it
+	overdue  func() bool  // see afterStop
+	waiting  []printed    // the latest deliveries, in order; only the goroutine that prints uses it
 }
 
 // printed is a delivery whose output begins after so many bytes.
