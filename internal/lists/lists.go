@@ -73,3 +73,21 @@ func AppendNew[T comparable](list []T, values ...T) []T {
 	}
 	return list
 }
+
+// TargetsFirst returns the elements, and all that they lead to, each once and after its targets. Only a cycle has an
+// element before one of its targets.
+func TargetsFirst[T comparable](list []T, targets func(T) []T) (sorted []T) {
+	seen := make(map[T]bool)
+	var visit func([]T)
+	visit = func(list []T) {
+		for _, one := range list {
+			if !seen[one] {
+				seen[one] = true
+				visit(targets(one))
+				sorted = append(sorted, one)
+			}
+		}
+	}
+	visit(list)
+	return sorted
+}

@@ -478,3 +478,27 @@ func TestDefinitionsMoveThroughAnyNode(t *testing.T) {
 		r.ask("root", "GET definitions/copy").is(strings.ReplaceAll(ofHost, `"shop"`, `"copy"`))
 	})
 }
+
+// A binding raises the version of its exchange, so versions show the order of the writes.
+func TestImportBeginsARouteWhenItsTargetIsBound(t *testing.T) {
+	run(t, 1, func(r rig) {
+		r.ask("root", `POST definitions/%2F {"queues":[{"name":"jobs"}],"exchanges":[{"name":"x","type":"fanout"}]}`).has(204)
+		r.ask("root", `POST definitions/%2F {`+
+			`"policies":[{"name":"p","pattern":"^x","definition":{"alternate-exchange":"z"}}],`+
+			`"exchanges":[{"name":"y","type":"fanout"},{"name":"z","type":"fanout"}],"bindings":[`+
+			`{"source":"x","destination":"y","destination_type":"exchange"},`+
+			`{"source":"y","destination":"z","destination_type":"exchange"},`+
+			`{"source":"z","destination":"jobs","destination_type":"queue"}]}`).has(204)
+		registry := r.Nodes[0].Registry()
+		at := make(map[string]uint64)
+		for _, e := range registry.Exchanges {
+			at[e.Metadata.Name] = e.Metadata.ResourceVersion
+		}
+		for _, d := range registry.Definitions {
+			at[d.Spec.Name] = d.Metadata.ResourceVersion
+		}
+		if at["z"] >= at["y"] || at["y"] >= at["p"] {
+			r.T.Errorf("the last writes have the versions %v", at)
+		}
+	})
+}

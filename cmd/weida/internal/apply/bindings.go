@@ -16,6 +16,7 @@ import (
 	"weida/internal/admin/specset"
 	"weida/internal/admin/status"
 	"weida/internal/admin/wording"
+	"weida/internal/lists"
 	"weida/internal/protocol/routing"
 )
 
@@ -209,60 +210,91 @@ func (b *binder) checkTargets(ctx context.Context, list []control.Binding) error
 	return nil
 }
 
-// apply gives an applied exchange its bindings, and returns the exchange as it is then. It adds before it removes, so
-// a key that both lists match is routed throughout.
-func (b *binder) apply(ctx context.Context, it *adminclient.Resource, wanted *wantedBindings, dry bool) reply {
-	name := it.Metadata.Name
-	c, err := b.plan(ctx, name, !dry || !it.Created, wanted)
-	if err != nil {
-		return failedBindings(it, err, dry, 0)
+// rebinding is an exchange whose bindings are being changed.
+type rebinding struct {
+	item     *adminclient.Resource
+	waits    bool // its spec is not applied yet
+	dry      bool
+	changes  bindingChanges
+	added    int
+	warnings []string // about the added bindings
+}
+
+// removals returns sentences about what the exchange loses.
+func (r *rebinding) removals() []string {
+	return append(unlisted(r.item.Metadata.Name, r.changes.remove), r.changes.losses...)
+}
+
+// add plans the changes of an exchange, and makes its new bindings.
+func (b *binder) add(ctx context.Context, r *rebinding, wanted *wantedBindings, dry bool) (err error) {
+	name := r.item.Metadata.Name
+	r.dry = dry
+	if r.changes, err = b.plan(ctx, name, !dry || !r.item.Created, wanted); err != nil {
+		return r.failed(err, 0)
 	}
-	for _, one := range c.add {
-		for _, text := range BindingWarnings(typeOf(it), one) {
-			if !slices.Contains(it.Warnings, text) {
-				it.Warnings = append(it.Warnings, text)
-			}
-		}
+	for _, one := range r.changes.add {
+		r.warnings = lists.AppendNew(r.warnings, BindingWarnings(typeOf(r.item), one)...)
 	}
-	removals := append(unlisted(name, c.remove), c.losses...)
+	if dry || r.changes.none() {
+		return nil
+	}
 	consented := adminclient.HasConsent(ctx, status.Harm{Kind: status.HarmRoute})
-	if len(c.remove) > 0 && !dry && !consented { // they were made after the review
-		return failedBindings(it, &wire.Error{Code: wire.NeedsConsent, Detail: strings.Join(removals, "; ")}, dry, 0)
+	if len(r.changes.remove) > 0 && !consented { // they were made after the review
+		return r.failed(&wire.Error{Code: wire.NeedsConsent, Detail: strings.Join(r.removals(), "; ")}, 0)
 	}
-	it.Warnings = append(it.Warnings, removals...)
-	if dry || c.none() {
-		it.Changed = it.Changed || !c.none()
+	added, err := b.api.Bind(ctx, name, r.changes.add, adminclient.BindOptions{})
+	r.added = added.Count
+	if err != nil {
+		return r.failed(err, 0)
+	}
+	return nil
+}
+
+// remove ends the bindings that a manifest does not list, and returns the exchange as it is then. If a new route may be
+// incomplete, it fails instead.
+func (b *binder) remove(ctx context.Context, r *rebinding, incomplete bool) reply {
+	it := r.item
+	it.Warnings = append(lists.AppendNew(it.Warnings, r.warnings...), r.removals()...)
+	if r.dry || r.changes.none() {
+		it.Changed = it.Changed || !r.changes.none()
 		return reply{item: it}
 	}
-	added, err := b.api.Bind(ctx, name, c.add, adminclient.BindOptions{})
-	if err != nil {
-		return failedBindings(it, err, dry, added.Count)
+	if incomplete && len(r.changes.remove) > 0 {
+		return reply{err: r.failed(&wire.Error{
+			Code: wire.InvalidResource, Detail: "no binding was removed, because another manifest has failed",
+		}, 0)}
 	}
-	removed, err := b.api.Unbind(ctx, name, c.remove, false)
+	removed, err := b.api.Unbind(ctx, it.Metadata.Name, r.changes.remove, false)
 	if err != nil {
 		if removed.Count > 0 {
-			err = fmt.Errorf("%w\n%s", err, strings.Join(removals, "\n"))
+			err = fmt.Errorf("%w\n%s", err, strings.Join(r.removals(), "\n"))
 		}
-		return failedBindings(it, err, dry, added.Count+removed.Count)
+		return reply{err: r.failed(err, removed.Count)}
 	}
-	now, err := b.api.Get(ctx, control.KindExchange, name)
-	if err != nil {
-		now = it // the changes are committed, and only the version is stale
-	}
+	now := b.current(ctx, it)
 	now.Created, now.Changed, now.Warnings = it.Created, true, it.Warnings
 	return reply{item: now}
 }
 
-// failedBindings adds to an error what has been changed nevertheless.
-func failedBindings(it *adminclient.Resource, err error, dry bool, changed int) reply {
-	switch {
-	case changed > 0:
-		err = fmt.Errorf("%w\nbefore that, %s changed; apply the file again to change the others", err,
-			wording.Amount(uint64(changed), "binding"))
-	case it.Created && !dry:
-		err = fmt.Errorf("%w\nthe exchange itself was created; apply the file again to add its bindings", err)
+// current returns an exchange with the version that its bindings have given it.
+func (b *binder) current(ctx context.Context, it *adminclient.Resource) *adminclient.Resource {
+	now, err := b.api.Get(ctx, control.KindExchange, it.Metadata.Name)
+	if err != nil {
+		return it // the changes are committed, and only the version is stale
 	}
-	return reply{err: err}
+	return now
+}
+
+// failed adds to an error what has been changed nevertheless.
+func (r *rebinding) failed(err error, removed int) error {
+	switch changed := r.added + removed; {
+	case changed > 0:
+		return fmt.Errorf("%w\nbefore that, %s changed; apply the file again to change the others", err,
+			wording.Amount(uint64(changed), "binding"))
+	case r.item.Created && !r.dry:
+		return fmt.Errorf("%w\nthe exchange itself was created; apply the file again to add its bindings", err)
+	}
+	return err
 }
 
 // lines returns the changes as the lines of a diff.

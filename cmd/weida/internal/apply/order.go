@@ -4,88 +4,77 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"maps"
 	"slices"
-	"strings"
 
 	"weida/broker/control"
 	"weida/internal/admin/adminclient"
-	"weida/internal/admin/wording"
 	"weida/internal/lists"
 )
 
-// inRounds returns the manifests in the order in which they are sent. Each round ends with its bindings.
-//
-// A resource that exists may pass messages on at any moment. If its manifest leads them to an exchange that gets
-// bindings, it waits for the round after that exchange's. Otherwise they would be dropped until the bindings exist.
-func inRounds(ctx context.Context, a *adminclient.Client, all []*adminclient.Manifest) (
-	rounds [][]*adminclient.Manifest,
+// inOrder divides the manifests into those that are sent before bindings are added, and those that are sent after that.
+// A resource that exists may pass messages on at any moment, so its route changes only when the new one is complete.
+func inOrder(ctx context.Context, a *adminclient.Client, all []*adminclient.Manifest) (
+	early, late []*adminclient.Manifest,
 ) {
-	rerouted := reroutedBy(ctx, a, all)
-	for len(all) > 0 {
-		bound := boundExchanges(all)
-		waits := func(m *adminclient.Manifest) bool {
-			isBound := func(exchange string) bool { return bound[exchange] }
-			return slices.ContainsFunc(rerouted[wording.Resource(m.Kind, m.Name)], isBound)
-		}
-		now := slices.DeleteFunc(slices.Clone(all), waits)
-		later := slices.DeleteFunc(slices.Clone(all), func(m *adminclient.Manifest) bool { return !waits(m) })
-		if len(now) == 0 { // they wait for each other
-			now, later = later, nil
-		}
-		rounds = append(rounds, targetsFirst(definitionsFirst(now)))
-		all = later
+	early = targetsFirst(definitionsFirst(all))
+	if len(RepeatWarnings(all)) > 0 { // of a repeated resource, the last counts
+		return early, nil
 	}
-	return harmfulPoliciesLast(ctx, a, rounds)
+	waits := rerouting(ctx, a, all)
+	isLate := func(m *adminclient.Manifest) bool { return waits[m] }
+	late = definitionsFirst(lists.Filter(AlongRoutes(early, bindingsOf), isLate))
+	return harmfulPoliciesLast(ctx, a, slices.DeleteFunc(early, isLate), late)
 }
 
-// harmfulPoliciesLast gives the policies that have harms a last round, if that helps and adds no harm. Another
-// manifest may protect a queue from them, take over what they no longer match, or bind their dead-letter exchange.
-func harmfulPoliciesLast(ctx context.Context, a *adminclient.Client, rounds [][]*adminclient.Manifest,
-) [][]*adminclient.Manifest {
-	count := func(rounds [][]*adminclient.Manifest) map[*adminclient.Manifest]int {
-		all := slices.DeleteFunc(slices.Concat(rounds...), func(m *adminclient.Manifest) bool {
-			return m.Kind != control.KindDefinition && m.Kind != control.KindQueue && m.Kind != control.KindExchange
-		})
-		specs := lists.Map(all, func(m *adminclient.Manifest) *adminclient.Manifest {
-			spec, _ := splitBindings(m)
-			return spec
-		})
-		reviews, err := a.ReviewAll(ctx, specs, adminclient.ChangeOptions{})
-		if err != nil { // the order stays
-			return nil
+// harmfulPoliciesLast moves the policies that have harms to the end, again and again. Another manifest may protect a
+// queue from them, or take over what they no longer match. It returns the last order that adds no harm.
+func harmfulPoliciesLast(ctx context.Context, a *adminclient.Client, early, late []*adminclient.Manifest) (
+	bestEarly, bestLate []*adminclient.Manifest,
+) {
+	bestEarly, bestLate = early, late
+	if len(early)+len(late) < 2 {
+		return early, late
+	}
+	var fewest map[*adminclient.Manifest]int
+	var moved []*adminclient.Manifest
+	for range lists.Count(slices.Concat(early, late), isPolicy) * 2 {
+		all := slices.Concat(early, late)
+		harms, err := countHarms(ctx, a, all)
+		if err != nil { // the review and the apply get the same error
+			break
 		}
-		harms := make(map[*adminclient.Manifest]int)
-		for i, m := range all {
-			harms[m] = len(reviews[i].Harms)
+		isWorse := func(m *adminclient.Manifest) bool { return harms[m] > fewest[m] }
+		if fewest == nil || !slices.ContainsFunc(all, isWorse) {
+			bestEarly, bestLate, fewest = early, late, harms
 		}
-		return harms
+		isHarmful := func(m *adminclient.Manifest) bool { return harms[m] > 0 && isPolicy(m) }
+		harmful := lists.Filter(all, isHarmful)
+		if len(harmful) == 0 || slices.Equal(harmful, moved) {
+			break
+		}
+		moved = harmful
+		early = slices.DeleteFunc(slices.Clone(early), isHarmful)
+		late = append(slices.DeleteFunc(slices.Clone(late), isHarmful), harmful...)
 	}
-	all := slices.Concat(rounds...)
-	if len(all) < 2 || !slices.ContainsFunc(all, isPolicy) {
-		return rounds
+	return bestEarly, bestLate
+}
+
+// countHarms judges each definition, queue and exchange after those before it.
+func countHarms(ctx context.Context, a *adminclient.Client, all []*adminclient.Manifest) (
+	map[*adminclient.Manifest]int, error,
+) {
+	all = lists.Filter(all, func(m *adminclient.Manifest) bool {
+		return m.Kind == control.KindDefinition || m.Kind == control.KindQueue || m.Kind == control.KindExchange
+	})
+	reviews, err := a.ReviewAll(ctx, lists.Map(all, func(m *adminclient.Manifest) *adminclient.Manifest {
+		spec, _ := splitBindings(m)
+		return spec
+	}), adminclient.ChangeOptions{})
+	harms := make(map[*adminclient.Manifest]int)
+	for i, r := range reviews {
+		harms[all[i]] = len(r.Harms)
 	}
-	before := count(rounds)
-	isHarmful := func(m *adminclient.Manifest) bool { return before[m] > 0 && isPolicy(m) }
-	if !slices.ContainsFunc(all, isHarmful) || len(RepeatWarnings(all)) > 0 { // of a repeated resource, the last counts
-		return rounds
-	}
-	var other [][]*adminclient.Manifest
-	for _, round := range rounds {
-		other = append(other, slices.DeleteFunc(slices.Clone(round), isHarmful))
-	}
-	other = append(other, lists.Filter(all, isHarmful))
-	after := count(other)
-	isWorse := func(m *adminclient.Manifest) bool { return after[m] > before[m] }
-	bound := boundExchanges(all)
-	awaitsBindings := func(m *adminclient.Manifest) bool {
-		return isHarmful(m) && bound[routeOf(m.Kind, m.Spec).deadLetters]
-	}
-	helps := !maps.Equal(after, before) || slices.ContainsFunc(all, awaitsBindings)
-	if after == nil || !helps || slices.ContainsFunc(all, isWorse) {
-		return rounds
-	}
-	return other
+	return harms, err
 }
 
 // policyOf returns the policy of a manifest, or nil.
@@ -136,76 +125,6 @@ func DeletionOrder(ctx context.Context, a *adminclient.Client, names []string) [
 	SortDefinitions(list)
 	slices.Reverse(list)
 	return lists.Map(list, func(m *adminclient.Manifest) string { return m.Name })
-}
-
-func boundExchanges(all []*adminclient.Manifest) map[string]bool {
-	bound := make(map[string]bool)
-	for _, m := range all {
-		if _, wanted := splitBindings(m); wanted != nil && len(wanted.list) > 0 {
-			bound[m.Name] = true
-		}
-	}
-	return bound
-}
-
-// reroutedBy returns the exchanges to which manifests newly lead the messages of existing resources, by KIND/NAME.
-func reroutedBy(ctx context.Context, a *adminclient.Client, all []*adminclient.Manifest) map[string][]string {
-	bound := boundExchanges(all)
-	rerouted := make(map[string][]string)
-	present := make(map[control.Kind]map[string]route)
-	for _, m := range all {
-		wanted := routeOf(m.Kind, m.Spec)
-		if !bound[wanted.deadLetters] && !bound[wanted.alternate] {
-			continue
-		}
-		if present[m.Kind] == nil {
-			present[m.Kind] = make(map[string]route)
-			items, _ := a.List(ctx, m.Kind) // the apply gets the same error
-			for _, it := range items {
-				present[m.Kind][it.Metadata.Name] = routeOf(m.Kind, it.Spec)
-			}
-		}
-		if was, exists := present[m.Kind][m.Name]; !exists || was == wanted {
-			continue
-		}
-		if isPolicy(m) {
-			if _, err := a.Apply(ctx, m, adminclient.ChangeOptions{DryRun: true}); err != nil {
-				continue // its refusal must come before the queues that need it
-			}
-		}
-		rerouted[wording.Resource(m.Kind, m.Name)] = []string{wanted.deadLetters, wanted.alternate}
-	}
-	return rerouted
-}
-
-// route is where a queue, an exchange or a policy leads dead and unroutable messages.
-type route struct {
-	deadLetters, alternate string // exchanges
-	key                    string // of a policy's dead letters
-	delivery               control.DeliveryPolicy
-}
-
-func routeOf(kind control.Kind, text json.RawMessage) route {
-	var spec struct {
-		VirtualHost       string
-		Delivery          control.DeliveryPolicy
-		AlternateExchange string
-	}
-	if json.Unmarshal(text, &spec) != nil {
-		return route{}
-	}
-	if kind != control.KindDefinition {
-		return route{spec.Delivery.DeadLetterExchange, spec.AlternateExchange, "", spec.Delivery}
-	}
-	p := policyOf(kind, text)
-	if p == nil {
-		return route{}
-	}
-	prefix, keys := strings.TrimPrefix(strings.Trim(spec.VirtualHost, "/")+"/", "/"), p.Value.Definition
-	return route{
-		deadLetters: prefix + keys.Text("dead-letter-exchange"), alternate: prefix + keys.Text("alternate-exchange"),
-		key: keys.Text("dead-letter-routing-key"),
-	}
 }
 
 // definitionsFirst lets queues and exchanges find the policies that come with them.

@@ -94,7 +94,7 @@ func (b *binder) reviewTogether(ctx context.Context, all []*adminclient.Manifest
 	if o.Expected != nil || !interact(all) {
 		return harms, nil
 	}
-	all = slices.Concat(inRounds(ctx, b.api, all)...)
+	all = slices.Concat(inOrder(ctx, b.api, all))
 	specs := make([]*adminclient.Manifest, len(all))
 	for i, m := range all {
 		var err error

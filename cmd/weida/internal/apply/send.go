@@ -2,6 +2,7 @@
 package apply
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -20,8 +21,8 @@ import (
 // stops when that returns false.
 //
 // A queue that conflicts with its dead-letter queue, or with a queue that names it, is sent again after the others for
-// as long as those change something. Bindings are changed last, when all their targets exist. The order of the input
-// therefore does not matter for either.
+// as long as those change something. A route begins only when its target is complete, and bindings are removed last.
+// The order of the input therefore does not matter.
 func Send(ctx context.Context, a *adminclient.Client, all []*adminclient.Manifest, verb control.Verb,
 	o adminclient.ChangeOptions, report func(*adminclient.Manifest, *adminclient.Resource, error) bool,
 ) (applied []*adminclient.Resource) {
@@ -42,58 +43,111 @@ func KeepingBindings(ctx context.Context, a *adminclient.Client, all []*admincli
 func send(ctx context.Context, b *binder, all []*adminclient.Manifest, verb control.Verb,
 	o adminclient.ChangeOptions, report func(*adminclient.Manifest, *adminclient.Resource, error) bool,
 ) (applied []*adminclient.Resource) {
-	show := func(m *adminclient.Manifest, x reply) bool {
-		if x.item != nil {
-			applied = append(applied, x.item)
-		}
-		return report(m, x.item, x.err)
+	s := &sending{binder: b, verb: verb, options: o, report: report, open: make(map[*adminclient.Manifest]*rebinding)}
+	early, late := inOrder(ctx, b.api, all)
+	s.sendSpecs(ctx, early, "no queue or exchange was applied, because they may need it")
+	all = AlongRoutes(slices.Concat(early, late), bindingsOf)
+	late = s.addBindings(ctx, all, late)
+	if !s.stopped {
+		s.sendSpecs(ctx, late, "the manifests that wait for it were not applied")
 	}
-	for _, round := range inRounds(ctx, b.api, all) {
-		if !sendRound(ctx, b, round, verb, o, show) {
-			break
+	for _, m := range slices.Backward(all) { // an exchange keeps its bindings as long as it gets messages
+		if r := s.open[m]; r != nil && !r.waits && ctx.Err() == nil {
+			s.show(m, b.remove(consentOf(ctx, m), r, s.incomplete || s.stopped))
 		}
 	}
-	return applied
+	return s.applied
 }
 
-// sendRound sends specs and then their bindings. It reports whether the command goes on.
-func sendRound(ctx context.Context, b *binder, all []*adminclient.Manifest, verb control.Verb,
-	o adminclient.ChangeOptions, report func(*adminclient.Manifest, reply) bool,
-) bool {
-	goOn := true
-	show := func(m *adminclient.Manifest, x reply) bool {
-		accepted := report(m, x)
-		goOn = goOn && accepted
-		return accepted
+// sending is one run of Send.
+type sending struct {
+	binder  *binder
+	verb    control.Verb
+	options adminclient.ChangeOptions
+	report  func(*adminclient.Manifest, *adminclient.Resource, error) bool
+
+	open       map[*adminclient.Manifest]*rebinding // the exchanges that are not reported yet
+	applied    []*adminclient.Resource
+	stopped    bool
+	incomplete bool // an exchange has failed, so a new route may be missing
+}
+
+// show reports the result of a manifest, and returns whether the command goes on.
+func (s *sending) show(m *adminclient.Manifest, x reply) bool {
+	delete(s.open, m)
+	if x.item != nil {
+		s.applied = append(s.applied, x.item)
 	}
-	type unboundExchange struct {
-		manifest *adminclient.Manifest
-		item     *adminclient.Resource
-		bindings *wantedBindings
-	}
-	var unbound []unboundExchange
-	sendSpecs(ctx, b.api, all, verb, o, func(m *adminclient.Manifest, x reply) bool {
+	s.incomplete = s.incomplete || x.err != nil && m.Kind == control.KindExchange
+	goOn := s.report(m, x.item, x.err)
+	s.stopped = s.stopped || !goOn
+	return goOn
+}
+
+// sendSpecs reports all results but those of exchanges with bindings. The refusal of a definition stops the command,
+// and gets the note.
+func (s *sending) sendSpecs(ctx context.Context, all []*adminclient.Manifest, note string) {
+	sendSpecs(ctx, s.binder.api, all, s.verb, s.options, func(m *adminclient.Manifest, x reply) bool {
 		if m.Kind == control.KindExchange && x.item != nil {
 			meta := &x.item.Metadata // the status of a dry run does not say whether the exchange is new
 			x.item.Created = x.item.Changed && meta.Generation <= 1 && meta.UID == meta.ResourceVersion
 		}
-		if _, bindings := splitBindings(m); bindings != nil && x.err == nil {
-			unbound = append(unbound, unboundExchange{m, x.item, bindings})
+		if _, wanted := splitBindings(m); wanted != nil && x.err == nil {
+			s.open[m] = cmp.Or(s.open[m], &rebinding{})
+			s.open[m].item, s.open[m].waits = x.item, false
 			return true
 		}
-		if m.Kind == control.KindDefinition && x.err != nil && !o.DryRun && verb == control.Apply {
-			show(m, reply{err: fmt.Errorf("%w; no queue or exchange was applied, because they may need it", x.err)})
-			goOn = false
+		if m.Kind == control.KindDefinition && x.err != nil && !s.options.DryRun && s.verb == control.Apply {
+			s.show(m, reply{err: fmt.Errorf("%w; %s", x.err, note)})
+			s.stopped = true
 			return false
 		}
-		return show(m, x)
+		return s.show(m, x)
 	})
-	for _, e := range unbound {
-		if !show(e.manifest, b.apply(consentOf(ctx, e.manifest), e.item, e.bindings, o.DryRun)) || ctx.Err() != nil {
-			break
+}
+
+// addBindings reports the exchanges that are then done. It returns the late manifests that have not failed.
+func (s *sending) addBindings(ctx context.Context, all, late []*adminclient.Manifest) []*adminclient.Manifest {
+	last := make(map[string]*adminclient.Manifest) // of a repeated exchange, only that one removes bindings
+	for _, m := range all {
+		if s.open[m] != nil {
+			last[m.Name] = m
 		}
 	}
-	return goOn && ctx.Err() == nil
+	wasStopped := s.stopped // exchanges that were applied before that still get their bindings
+	for _, m := range all {
+		if s.stopped && !wasStopped {
+			clear(s.open)
+		}
+		spec, wanted := splitBindings(m)
+		waits := wanted != nil && !s.stopped && slices.Contains(late, m)
+		if s.open[m] == nil && !waits || ctx.Err() != nil {
+			continue
+		}
+		ctx := consentOf(ctx, m)
+		var err error
+		if waits { // a spec that will be refused gets no bindings
+			dry := s.options
+			dry.DryRun = true
+			s.open[m] = &rebinding{waits: true}
+			s.open[m].item, err = put(ctx, s.binder.api, spec, s.verb, dry)
+		}
+		r := s.open[m]
+		if err == nil {
+			wanted.keepOthers = wanted.keepOthers || !waits && last[m.Name] != m
+			err = s.binder.add(ctx, r, wanted, s.options.DryRun)
+		}
+		switch {
+		case err != nil:
+			late = slices.DeleteFunc(late, func(other *adminclient.Manifest) bool { return other == m })
+			s.show(m, reply{err: err})
+		case waits && m.Version != 0 && r.added > 0: // the dry run has checked it, and the bindings have raised it
+			m.Version = s.binder.current(ctx, r.item).Metadata.ResourceVersion
+		case !waits && len(r.changes.remove) == 0:
+			s.show(m, s.binder.remove(ctx, r, false))
+		}
+	}
+	return late
 }
 
 // consentOf returns the context for the requests of a manifest.

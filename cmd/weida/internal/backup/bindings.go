@@ -187,7 +187,15 @@ func (p *restorePlanner) exchangesTo(ctx context.Context, queue string) (exchang
 
 // bind adds the missing bindings, each with the creators that it had.
 func (r *restoreRun) bind(ctx context.Context, steps []*restoreStep) error {
+	var all []*adminclient.Manifest
+	stepOf := make(map[*adminclient.Manifest]*restoreStep)
 	for _, s := range steps {
+		all = append(all, s.manifest)
+		stepOf[s.manifest] = s
+	}
+	bindingsOf := func(m *adminclient.Manifest) []control.Binding { return stepOf[m].bindings }
+	for _, m := range apply.AlongRoutes(all, bindingsOf) {
+		s := stepOf[m]
 		if _, err := r.api.Bind(ctx, s.manifest.Name, s.bindings, adminclient.BindOptions{Restore: true}); err != nil {
 			return s.failed(err)
 		}
