@@ -47,7 +47,7 @@ func send(ctx context.Context, b *binder, all []*adminclient.Manifest, verb cont
 	early, late := inOrder(ctx, b.api, all)
 	s.sendSpecs(ctx, early, "no queue or exchange was applied, because they may need it")
 	all = AlongRoutes(slices.Concat(early, late), bindingsOf)
-	late = s.addBindings(ctx, all, late)
+	late = s.completeExchanges(ctx, all, late)
 	if !s.stopped {
 		s.sendSpecs(ctx, late, "the manifests that wait for it were not applied")
 	}
@@ -106,8 +106,9 @@ func (s *sending) sendSpecs(ctx context.Context, all []*adminclient.Manifest, no
 	})
 }
 
-// addBindings reports the exchanges that are then done. It returns the late manifests that have not failed.
-func (s *sending) addBindings(ctx context.Context, all, late []*adminclient.Manifest) []*adminclient.Manifest {
+// completeExchanges gives each exchange its new bindings, and then its late spec unless that waits for a policy. It
+// returns the late manifests that remain.
+func (s *sending) completeExchanges(ctx context.Context, all, late []*adminclient.Manifest) []*adminclient.Manifest {
 	last := make(map[string]*adminclient.Manifest) // of a repeated exchange, only that one removes bindings
 	for _, m := range all {
 		if s.open[m] != nil {
@@ -116,38 +117,55 @@ func (s *sending) addBindings(ctx context.Context, all, late []*adminclient.Mani
 	}
 	wasStopped := s.stopped // exchanges that were applied before that still get their bindings
 	for _, m := range all {
-		if s.stopped && !wasStopped {
+		if s.stopped != wasStopped || ctx.Err() != nil {
 			clear(s.open)
+			break
 		}
-		spec, wanted := splitBindings(m)
-		waits := wanted != nil && !s.stopped && slices.Contains(late, m)
-		if s.open[m] == nil && !waits || ctx.Err() != nil {
+		if s.open[m] != nil {
+			s.addBindings(ctx, m, last[m.Name] != m)
+		}
+		if m.Kind != control.KindExchange || s.stopped || !slices.Contains(late, m) {
 			continue
 		}
-		ctx := consentOf(ctx, m)
-		var err error
-		if waits { // a spec that will be refused gets no bindings
-			dry := s.options
-			dry.DryRun = true
-			s.open[m] = &rebinding{waits: true}
-			s.open[m].item, err = put(ctx, s.binder.api, spec, s.verb, dry)
+		if s.addBindings(ctx, m, false) {
+			if isPolicy(late[0]) {
+				continue
+			}
+			s.sendSpecs(ctx, []*adminclient.Manifest{m}, "")
 		}
-		r := s.open[m]
-		if err == nil {
-			wanted.keepOthers = wanted.keepOthers || !waits && last[m.Name] != m
-			err = s.binder.add(ctx, r, wanted, s.options.DryRun)
-		}
-		switch {
-		case err != nil:
-			late = slices.DeleteFunc(late, func(other *adminclient.Manifest) bool { return other == m })
-			s.show(m, reply{err: err})
-		case waits && m.Version != 0 && r.added > 0: // the dry run has checked it, and the bindings have raised it
-			m.Version = s.binder.current(ctx, r.item).Metadata.ResourceVersion
-		case !waits && len(r.changes.remove) == 0:
-			s.show(m, s.binder.remove(ctx, r, false))
-		}
+		late = slices.DeleteFunc(late, func(other *adminclient.Manifest) bool { return other == m })
 	}
 	return late
+}
+
+// addBindings reports an exchange that is then done or has failed. It returns false in the second case.
+func (s *sending) addBindings(ctx context.Context, m *adminclient.Manifest, keepOthers bool) bool {
+	spec, wanted := splitBindings(m)
+	if wanted == nil {
+		return true
+	}
+	ctx = consentOf(ctx, m)
+	wanted.keepOthers = wanted.keepOthers || keepOthers
+	r := cmp.Or(s.open[m], &rebinding{waits: true})
+	s.open[m] = r
+	var err error
+	if r.waits { // a spec that will be refused gets no bindings
+		dry := s.options
+		dry.DryRun = true
+		r.item, err = put(ctx, s.binder.api, spec, s.verb, dry)
+	}
+	if err == nil {
+		err = s.binder.add(ctx, r, wanted, s.options.DryRun)
+	}
+	switch {
+	case err != nil:
+		s.show(m, reply{err: err})
+	case r.waits && m.Version != 0 && r.added > 0: // the dry run has checked it, and the bindings have raised it
+		m.Version = s.binder.current(ctx, r.item).Metadata.ResourceVersion
+	case !r.waits && len(r.changes.remove) == 0:
+		s.show(m, s.binder.remove(ctx, r, false))
+	}
+	return err == nil
 }
 
 // consentOf returns the context for the requests of a manifest.
