@@ -482,7 +482,8 @@ func TestDefinitionsMoveThroughAnyNode(t *testing.T) {
 // A binding raises the version of its exchange, so versions show the order of the writes.
 func TestImportBeginsARouteWhenItsTargetIsBound(t *testing.T) {
 	run(t, 1, func(r rig) {
-		r.ask("root", `POST definitions/%2F {"queues":[{"name":"jobs"}],"exchanges":[{"name":"x","type":"fanout"}]}`).has(204)
+		r.ask("root", `POST definitions/%2F {"queues":[{"name":"jobs"}],`+
+			`"exchanges":[{"name":"x","type":"fanout"}]}`).has(204)
 		r.ask("root", `POST definitions/%2F {`+
 			`"policies":[{"name":"p","pattern":"^x","definition":{"alternate-exchange":"z"}}],`+
 			`"exchanges":[{"name":"y","type":"fanout"},{"name":"z","type":"fanout"}],"bindings":[`+
