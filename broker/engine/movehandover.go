@@ -47,6 +47,9 @@ func (m *Mover) HandOver(ctx context.Context) error {
 }
 
 func (m *Mover) handOver(ctx context.Context) (first *moveFailure) {
+	if port, ok := m.port.(currentPort); ok && m.q.MayHandOver() && !port.CatchUp(ctx) {
+		return failure(wire.NotReady, "this node may not know the latest bindings")
+	}
 	m.chooseRules()
 	failed := make(map[uint64]bool) // their later messages stay too, so that each key keeps its order
 	for from, more := uint64(0), true; more && m.q.MayHandOver(); {

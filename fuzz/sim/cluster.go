@@ -41,6 +41,8 @@ type options struct {
 
 	levers bool // a work run whose operator pauses, closes, removes and moves (leverrun.go)
 
+	handOver bool // a work run with an ownerless queue on a hashing exchange (handoverrun.go)
+
 	rollbacks bool // disks are put back to earlier states (rollbackrun.go)
 
 	keys bool // messages have idempotency keys (keysrun.go)
@@ -66,6 +68,8 @@ type group struct {
 	startsCycle bool // it has the producers, and no ttl
 	byExchange  bool // its dead letters go through retryExchange
 	temporary   bool // it has a lifetime, and no messages
+	// handsOver says that it is the ownerless queue of a hand-over run.
+	handsOver bool
 	// deduplication is what a keys run asks for. The queue has the defaults, which are higher, until that takes effect.
 	deduplication control.Deduplication
 }

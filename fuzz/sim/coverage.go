@@ -144,6 +144,9 @@ const (
 // dueCases must all happen in the due runs.
 var dueCases = []rule{routedWhenDue, messageOwed, severalTargets, copyRecorded, moveRepeated, targetFull, moveParked}
 
+// handOverCases must all happen in the hand-over runs.
+var handOverCases = []rule{messageMoved, moveRepeated, targetLeaderless}
+
 // The cases of written runs.
 const (
 	writtenEvidence   rule = "written evidence of several replicas"

@@ -53,7 +53,7 @@
 //
 // # Work runs
 //
-// Each seed has thirteen runs. In the plain one no queue has a delivery policy. The work run (workrun.go) has the same
+// Each seed has fifteen runs. In the plain one no queue has a delivery policy. The work run (workrun.go) has the same
 // faults and adds these:
 //
 //   - Messages have headers, priorities, delays and times to live. Consumers release with a delay, extend, reject and
@@ -145,6 +145,11 @@
 //
 // The run levers (leverrun.go) is a work run in which an operator pauses queues, closes consumers, and removes and
 // moves messages.
+//
+// # Hand-over runs
+//
+// In the run handover (handoverrun.go), an auto-delete queue has lost its consumer and still gets hashed messages. Each
+// must reach the other queue of the exchange once, although that may be full and leaders die.
 //
 // # Redo runs
 //

@@ -32,6 +32,7 @@ func command(args []string, out io.Writer) error {
 		"queues that acknowledge before they flush), maintenance (planned events), keys (idempotency keys), "+
 		"exchanges (routed messages), cycles (retry loops), fanout (dead letters for several queues), "+
 		"due (a delayed exchange), rollback (disks that are put back), redo (nodes with a redo file), "+
+		"handover (an ownerless queue on a hashing exchange), "+
 		"growth (joins, repairs and drains on disks of different sizes), both (plain and work) or all")
 	written := f.Bool("written", false, "the same as --runs written")
 	if err := f.Parse(args); err != nil {

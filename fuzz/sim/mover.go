@@ -19,7 +19,8 @@ const moverLinger = second
 // mover runs the real engine.Mover of one leader term, and is its engine.MovePort.
 type mover struct {
 	*task
-	redrives []engine.RedriveRequest
+	redrives  []engine.RedriveRequest
+	handsOver bool // a hand-over is asked for
 }
 
 // startMover starts the replica's mover, unless it runs. It is engine.Options.MoveDue.
@@ -36,7 +37,7 @@ func (r *replica) startMover() {
 func (m *mover) run(t *task) {
 	m.task = t
 	r, real := t.r, t.r.queue.NewMover(m)
-	asked := func() bool { return len(m.redrives) > 0 }
+	asked := func() bool { return len(m.redrives) > 0 || m.handsOver }
 	for t.ctx.Err() == nil {
 		wait, idle := real.Step(t.ctx)
 		if r.queue.MoveTrouble() != "" {
@@ -47,7 +48,11 @@ func (m *mover) run(t *task) {
 		} else if !t.within(moverLinger, func() bool { return asked() || r.queue.MoveDue() }) {
 			break
 		}
-		if asked() && t.ctx.Err() == nil {
+		if m.handsOver && t.ctx.Err() == nil {
+			m.handsOver = false
+			r.n.note("%v hands over: %v", r, real.HandOver(t.ctx))
+		}
+		if len(m.redrives) > 0 && t.ctx.Err() == nil {
 			r.n.note("%v redrives: %+v", r, real.Redrive(t.ctx, m.redrives[0]))
 			m.redrives = m.redrives[1:]
 		}

@@ -84,6 +84,8 @@ func (p *producer) run() {
 		for range pick(p.loop, []int{0, 1, 1, 1, 1, 3}) {
 			switch {
 			case p.calm || p.now < p.idleUntil || len(p.open) >= p.window:
+			case p.o.handOver:
+				p.add(p.drawSize(), p.drawWant(), p.drawOptions, (*message).routeByHash)
 			case p.o.work:
 				p.add(p.drawSize(), p.drawWant(), p.drawOptions)
 			default:

@@ -86,6 +86,9 @@ func (s *producerStream) open() {
 		return
 	}
 	s.engine.SetIdentity(s.identity())
+	if s.g.handsOver {
+		s.engine.SetRouter()
+	}
 	s.resume, s.cancel = iter.Pull(s.register)
 	s.r.streams = append(s.r.streams, s)
 }

@@ -36,6 +36,7 @@ var runKinds = []runKind{
 	{"growth", growthOptions, growthCases},
 	{"history", historyOptions, historyCases},
 	{"levers", leverOptions, leverCases},
+	{"handover", handOverOptions, handOverCases},
 	{"redo", redoOptions, redoCases},
 }
 
@@ -60,6 +61,8 @@ func (o *options) runName() string {
 		return "history"
 	case o.levers:
 		return "levers"
+	case o.handOver:
+		return "handover"
 	case o.keys:
 		return "keys"
 	case o.maintenance:
@@ -183,6 +186,10 @@ func (c *cluster) play() {
 		c.addFanOutQueues()
 		c.start()
 		c.startWork()
+	case c.o.handOver:
+		c.addHandOverQueues()
+		c.start()
+		c.startHandOver()
 	case c.o.work:
 		c.addWorkQueues()
 		c.start()

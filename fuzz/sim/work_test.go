@@ -60,6 +60,11 @@ func TestDueRunsCheckEveryRule(t *testing.T) {
 	cover(t, dueOptions, dueCases)
 }
 
+func TestHandOverRunsCheckEveryRule(t *testing.T) {
+	tier.Search(t)
+	cover(t, handOverOptions, handOverCases)
+}
+
 // A work run of a random seed breaks no rule, and is the same when it is repeated.
 func TestSameWorkSeed(t *testing.T) {
 	tier.Search(t)
