@@ -46,8 +46,8 @@ type handOverRun struct {
 	next   time.Time // the earliest start of the next one
 }
 
-// advance starts the hand-over that a queue needs. It reports whether the queue keeps its keys for now. It does so until
-// one hand-over has succeeded, so that later messages stay behind the earlier ones of their keys.
+// advance starts the hand-over that a queue needs. It reports whether the queue keeps its keys for now. It does so
+// until one hand-over has succeeded, so that later messages stay behind the earlier ones of their keys.
 func (h *handOvers) advance(ctx context.Context, q *engine.Queue) (keepsKeys bool) {
 	last := h.last[q]
 	switch {
