@@ -236,6 +236,8 @@ def valid_body(case: Case, kind: str, name: str) -> Json:
             return {"holder": holders[0]["subscription"] if holders else "absent"}
         case "close":
             return {"name": SETUP["connection"]}
+        case "revocations":
+            return {"items": [{"name": new_name(), "secret": fingerprint()}]}
         case "placement":
             return {"repairAfter": rng.choice(["1h", "off"])}
         case "recover":
