@@ -130,7 +130,7 @@ func (r *Release) checkStaticFiles(f *found) error {
 		if err != nil {
 			return err
 		}
-		kept := append(file.Keys(), "zone", "issuer", "certificate.chain", "certificate.key")
+		kept := append(file.Keys(), "firstStart", "zone", "issuer", "certificate.chain", "certificate.key")
 		lacking := slices.DeleteFunc(stored.Keys(), func(key string) bool { return slices.Contains(kept, key) })
 		if stored.Certificate != nil && r.Certificate == "" {
 			return fmt.Errorf("%s has a certificate of your own; name its Secret in tls.secretName", s.Metadata.Name)
