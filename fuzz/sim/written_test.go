@@ -66,7 +66,8 @@ func TestSameWrittenSeed(t *testing.T) {
 
 func TestRunsAreSelected(t *testing.T) {
 	for runs, want := range map[string]string{
-		"all":  "plain work written maintenance keys exchanges cycles fanout due rollback growth history levers redo",
+		"all": "plain work written maintenance keys exchanges cycles fanout due rollback growth history levers " +
+			"handover redo",
 		"both": "plain work", "written": "written",
 		"plain": "plain", "": "",
 	} {
