@@ -351,7 +351,7 @@ func (c *conversion) convertExchange(e *Exchange) {
 func (c *conversion) storeClaims() {
 	scopes := slices.SortedFunc(maps.Keys(c.claims), func(a, b policyScope) int {
 		return cmp.Or(cmp.Compare(a.prefix, b.prefix), cmp.Compare(a.applyTo, b.applyTo),
-			compareBools(a.operator, b.operator))
+			lists.TrueLast(a.operator, b.operator))
 	})
 	for _, scope := range scopes {
 		var parts []*listedPart
@@ -371,21 +371,11 @@ func (c *conversion) storeClaims() {
 	}
 }
 
-func compareBools(a, b bool) int {
-	switch {
-	case a == b:
-		return 0
-	case a:
-		return 1
-	}
-	return -1
-}
-
 // outermost returns the claims for a policy that no wider claim implies, with their exceptions, in order. A prefix with
 // too many exceptions is given up, and its QueueDefaults stay.
 func (c *conversion) outermost(claims map[term]claim) (list []*claim) {
 	terms := slices.SortedFunc(maps.Keys(claims), func(a, b term) int {
-		return cmp.Or(cmp.Compare(a.text, b.text), compareBools(a.exact, b.exact))
+		return cmp.Or(cmp.Compare(a.text, b.text), lists.TrueLast(a.exact, b.exact))
 	})
 	around := []*claim{{}} // the claims that cover the current one, the widest first
 	for _, t := range terms {

@@ -37,7 +37,7 @@ func (q *Queue) MayHandOver() bool { return read(q, mayHandOver) }
 func mayHandOver(s *queue.State) bool { return s.HasRouted() && s.Ownerless() }
 
 // HandOver moves the messages that a hash has given to this queue to its successors, while MayHandOver holds. It
-// returns nil if it has left none that has a successor. A target that fails holds up no other.
+// returns nil if it has left none that may have a successor. A target or a message that fails holds up no other.
 func (m *Mover) HandOver(ctx context.Context) error {
 	if f := m.handOver(ctx); f != nil {
 		m.closeStream()
@@ -55,7 +55,8 @@ func (m *Mover) handOver(ctx context.Context) (first *moveFailure) {
 	for from, more := uint64(0), true; more && m.q.MayHandOver(); {
 		var page []queue.Message
 		page, from, more = m.q.Peek(from, queue.MoveMax)
-		groups, staying := m.groupBySuccessor(page)
+		groups, staying, unfit := m.groupBySuccessor(page)
+		first = cmp.Or(first, unfit)
 		for _, g := range groups {
 			if failed[g.target.Metadata.UID] {
 				continue
@@ -76,15 +77,20 @@ func (m *Mover) handOver(ctx context.Context) (first *moveFailure) {
 	return first
 }
 
-// groupBySuccessor returns the messages of each successor, and the offsets of those that have none.
-func (m *Mover) groupBySuccessor(page []queue.Message) (groups []*redriveGroup, staying []uint64) {
+// groupBySuccessor returns the messages of each successor, and the offsets of those that have none. A message that
+// cannot move now is in neither, so the next hand-over tries it again. unfit is the failure of the first such message.
+func (m *Mover) groupBySuccessor(page []queue.Message) (groups []*redriveGroup, staying []uint64, unfit *moveFailure) {
 	byUID := make(map[uint64]*redriveGroup)
 	for i := range page {
 		msg := &page[i]
 		if !msg.Routed || msg.Open || msg.Dead != 0 {
 			continue
 		}
-		target, found := m.successorOf(msg)
+		target, found, f := m.successorOf(msg)
+		if f != nil {
+			unfit = cmp.Or(unfit, f)
+			continue
+		}
 		if !found {
 			staying = append(staying, msg.Offset)
 			continue
@@ -99,14 +105,14 @@ func (m *Mover) groupBySuccessor(page []queue.Message) (groups []*redriveGroup, 
 		}
 		g.messages = append(g.messages, msg)
 	}
-	return groups, staying
+	return groups, staying, unfit
 }
 
-// successorOf returns the queue that gets a message. A message that is damaged, or too large for that queue, has none.
-func (m *Mover) successorOf(msg *queue.Message) (target control.Queue, found bool) {
+// successorOf returns the queue that gets a message. It fails if the message is unreadable or too large for that queue.
+func (m *Mover) successorOf(msg *queue.Message) (target control.Queue, found bool, _ *moveFailure) {
 	headers, err := m.source.headersOf(msg)
 	if err != nil {
-		return target, false
+		return target, false, unreadable(msg.Offset, err)
 	}
 	keys, table := routingOf(headers), &properties.Table{Headers: headers}
 	readable := routing.Message{
@@ -119,7 +125,15 @@ func (m *Mover) successorOf(msg *queue.Message) (target control.Queue, found boo
 			target, found = s.QueueOf(to.UID)
 		}
 	})
-	return target, found && m.source.exceededLimit(msg, &target) == ""
+	if !found {
+		return target, false, nil
+	}
+	if limit := m.source.exceededLimit(msg, &target); limit != "" {
+		return target, false, failure(wire.TooLarge,
+			"the message at offset %d is too large for the queue %q; raise its %s",
+			msg.Offset, target.Metadata.Name, limit)
+	}
+	return target, true, nil
 }
 
 // handOverGroup moves as many of a group's messages as the target has room for. It fails unless those are all.

@@ -27,7 +27,7 @@ type moveWorld struct {
 	// snapshots restores a queue from its snapshot after each command of its mover.
 	snapshots bool
 
-	// These apply to the message large.
+	// These apply to the message large. openErr does so also if it has headers.
 	nodeRefusesLarge bool
 	openErr, readErr error
 }
@@ -220,7 +220,7 @@ type worldBodies struct {
 
 func (g worldBodies) OpenBody(c segment.Commit) (raftstore.BodyReader, error) {
 	body := g.q.bodies[c.Ref.Seq-1]
-	if string(body) == large && g.q.w.openErr != nil {
+	if bytes.HasSuffix(body, []byte(large)) && g.q.w.openErr != nil {
 		return nil, g.q.w.openErr
 	}
 	g.q.open++

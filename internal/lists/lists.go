@@ -91,3 +91,14 @@ func TargetsFirst[T comparable](list []T, targets func(T) []T) (sorted []T) {
 	visit(list)
 	return sorted
 }
+
+// TrueLast orders false before true.
+func TrueLast(a, b bool) int {
+	switch {
+	case a == b:
+		return 0
+	case a:
+		return 1
+	}
+	return -1
+}

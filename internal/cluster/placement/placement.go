@@ -7,6 +7,8 @@ package placement
 import (
 	"cmp"
 	"slices"
+
+	"weida/internal/lists"
 )
 
 // Node is a member of the cluster.
@@ -204,7 +206,7 @@ func (p *planner) spread(q *Queue, _ *Node) {
 func (p *planner) crowded(q *Queue) *Node {
 	return p.byNumber[slices.MaxFunc(q.Nodes, func(x, y uint64) int {
 		a, b := p.byNumber[x], p.byNumber[y]
-		return cmp.Or(cmp.Compare(p.sharing(q, a, a), p.sharing(q, b, b)), trueLast(!q.keeps(a), !q.keeps(b)),
+		return cmp.Or(cmp.Compare(p.sharing(q, a, a), p.sharing(q, b, b)), lists.TrueLast(!q.keeps(a), !q.keeps(b)),
 			cmp.Compare(p.counts[a], p.counts[b]))
 	})]
 }
@@ -290,8 +292,9 @@ func (p *planner) best(q *Queue, from *Node, allowed func(*Node) bool) (to *Node
 		if n.State != Member || slices.Contains(q.Nodes, n.Number) || !allowed(n) {
 			continue
 		}
-		if to == nil || cmp.Or(trueLast(n.Absent, to.Absent), cmp.Compare(p.sharing(q, from, n), p.sharing(q, from, to)),
-			trueLast(!n.Suitable, !to.Suitable), trueLast(!p.takes(n, q), !p.takes(to, q)),
+		if to == nil || cmp.Or(lists.TrueLast(n.Absent, to.Absent),
+			cmp.Compare(p.sharing(q, from, n), p.sharing(q, from, to)),
+			lists.TrueLast(!n.Suitable, !to.Suitable), lists.TrueLast(!p.takes(n, q), !p.takes(to, q)),
 			cmp.Compare(p.counts[n], p.counts[to])) < 0 {
 			to = n
 		}
@@ -332,15 +335,4 @@ func (p *planner) fits(n *Node, q *Queue) bool { return n.hasRoom(p.incoming[n] 
 // whole reports whether all replicas of a queue are on suitable nodes.
 func (p *planner) whole(q *Queue) bool {
 	return !slices.ContainsFunc(q.Nodes, func(number uint64) bool { return !p.byNumber[number].Suitable })
-}
-
-// trueLast orders false before true.
-func trueLast(a, b bool) int {
-	switch {
-	case a == b:
-		return 0
-	case a:
-		return 1
-	}
-	return -1
 }

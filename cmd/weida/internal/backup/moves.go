@@ -43,8 +43,9 @@ func (b *backupRun) checkRedrives(ctx context.Context, before []*adminclient.Res
 			case it.Live == nil:
 				err = countsUnknown(it)
 			case it.Live.Redriven > n:
-				return exit.Errorf(exit.Refused, "a redrive or a move took %s from queue/%s during the backup, which may "+
-					"lack them; take the backup again", wording.Amount(it.Live.Redriven-n, "message"), it.Metadata.Name)
+				return exit.Errorf(exit.Refused, "a redrive, a move or a hand-over took %s from queue/%s during the "+
+					"backup, which may lack them; take the backup again",
+					wording.Amount(it.Live.Redriven-n, "message"), it.Metadata.Name)
 			default:
 				delete(redriven, it.Metadata.UID)
 			}
