@@ -313,6 +313,10 @@ func TestOrphanedMoverIsEnded(t *testing.T) {
 	d.do(queue.Command{Kind: queue.Register, Producer: "a/1"})
 	d.do(queue.Command{Kind: queue.Register, Producer: queue.MoverID(1000)}) // newer than the registry
 	w.remove(gone)
+	if early := d.EndOrphanedMovers(d.Registry); len(early) > 0 {
+		t.Fatalf("while its message is present: %+v", early)
+	}
+	d.settle(queue.Accept)
 	got := d.EndOrphanedMovers(d.Registry)
 	if want := []queue.Command{{Kind: queue.EndProducers, Producer: queue.MoverID(gone.uid())}}; !slices.Equal(got, want) {
 		t.Fatalf("%+v", got)

@@ -105,11 +105,17 @@ func isNumber(s string) bool {
 	return err == nil && s == strconv.FormatUint(n, 10)
 }
 
+// keptOrphans bounds the ids that EndOrphanedMovers keeps, because each takes the place of a producer.
+const keptOrphans = 256
+
 // EndOrphanedMovers returns the commands that end the producer ids with which deleted queues moved messages to this
 // one. The ids leave tombstones, so a mover that has not noticed the deletion stores nothing twice.
+//
+// The newest ids stay while their messages are here. A running backup needs them to notice that it has missed a move.
 func (q *Queue) EndOrphanedMovers(registry func(func(*control.State))) (commands []queue.Command) {
 	producers := read(q, (*queue.State).ListProducers)
-	for _, p := range producers {
+	kept := 0
+	for _, p := range slices.Backward(producers) {
 		if !queue.IsMover(p.ID) {
 			continue
 		}
@@ -118,7 +124,11 @@ func (q *Queue) EndOrphanedMovers(registry func(func(*control.State))) (commands
 			continue
 		}
 		registry(func(s *control.State) {
-			if _, found := s.QueueOf(source); !found && s.Version() >= source {
+			switch _, found := s.QueueOf(source); {
+			case found || s.Version() < source:
+			case p.Messages > 0 && kept < keptOrphans:
+				kept++
+			default:
 				commands = append(commands, queue.Command{Kind: queue.EndProducers, Producer: p.ID})
 			}
 		})

@@ -221,7 +221,7 @@ func TestDeadLettersFollowThePolicy(t *testing.T) {
 }
 
 // A move goes on after a restart, and not into a new queue of its target's name. A deleted source drains into its
-// dead-letter queue, which then forgets its producer id.
+// dead-letter queue, which forgets its producer id when those messages have left.
 func TestDeadLettersOfDeletedQueues(t *testing.T) {
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
@@ -241,6 +241,8 @@ func TestDeadLettersOfDeletedQueues(t *testing.T) {
 		r.MakeQueue("dead", control.QueueSpec{})
 		r.AwaitGone("jobs")
 		r.holds("dead", nil, bodies[2:])
+		takeAll(r.Cluster, r.c, "dead", len(bodies[2:]), func(d *client.Delivery) error { return d.Accept(r.Ctx) })
+		time.Sleep(time.Minute) // until the next look for the ids of deleted queues
 		r.AwaitLive("dead", "no producer id", func(l admin.Live) bool { return l.Producers == 0 })
 		r.c.Close()
 		r.Until("the movers' connection has ended", func() bool { return r.Any().Counters().Connections == 0 })

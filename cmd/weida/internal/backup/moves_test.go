@@ -26,6 +26,7 @@ func TestMoveOnANewWayFailsABackup(t *testing.T) {
 		name, source string
 		change       func(*testCluster)
 		consumed     bool
+		deleted      bool
 	}{
 		{name: "a new queue", source: "jobs", change: bindNew("dead")},
 		{name: "a due message", source: routing.DelayQueue("later"), change: bindNew("later")},
@@ -36,6 +37,7 @@ func TestMoveOnANewWayFailsABackup(t *testing.T) {
 		{name: "a queue that is copied earlier", source: "jobs", change: func(c *testCluster) {
 			c.Bind("dead", control.Binding{Queue: "first"})
 		}},
+		{name: "the source is deleted", source: "jobs", change: bindNew("dead"), deleted: true},
 		{name: "the message is settled", source: "jobs", change: bindNew("dead"), consumed: true},
 	} {
 		virtual.Run(t, test.name, func(t *testing.T) {
@@ -46,6 +48,12 @@ func TestMoveOnANewWayFailsABackup(t *testing.T) {
 					succeed(t, c.lease("jobs").Reject(c.Ctx))
 				}
 				c.Until("the message has moved", func() bool { return c.Live(test.source).DeadLettered == 1 })
+				if test.deleted {
+					c.MakeQueue("first", control.QueueSpec{})
+					c.Change(control.Mutation{Verb: control.Delete, Kind: control.KindQueue, Name: "jobs"})
+					c.AwaitGone("jobs")
+					time.Sleep(2 * time.Minute) // the target looks for the ids of deleted queues
+				}
 				if test.consumed {
 					succeed(t, c.lease("target").Accept(c.Ctx))
 					c.Until("it is settled", func() bool { return c.Live("target").Accepted == 1 })
