@@ -99,6 +99,7 @@ func putAll(cmd *cobra.Command, all []*adminclient.Manifest, o putOptions, asJSO
 	}
 	if o.verb == control.Apply {
 		printWarnings(apply.RepeatWarnings(all))
+		all = apply.WithoutRepeats(all, false)
 	}
 	if o.review != nil {
 		if err := o.review.manifests(ctx, a, all, o.verb, &o.ChangeOptions); err != nil {

@@ -503,3 +503,27 @@ func TestImportBeginsARouteWhenItsTargetIsBound(t *testing.T) {
 		}
 	})
 }
+
+func TestImportBindsToAnExchangeAfterItsPolicy(t *testing.T) {
+	run(t, 1, func(r rig) {
+		r.ask("root", `POST definitions/%2F {"queues":[{"name":"jobs"}],`+
+			`"exchanges":[{"name":"x","type":"fanout"},{"name":"w","type":"fanout"}]}`).has(204)
+		r.ask("root", `POST definitions/%2F {"policies":[`+
+			`{"name":"first","pattern":"^w","priority":1,"definition":{"alternate-exchange":"y"}},`+
+			`{"name":"p","pattern":"^y","definition":{"alternate-exchange":"z"}}],`+
+			`"exchanges":[{"name":"y","type":"fanout"},{"name":"z","type":"fanout"}],"bindings":[`+
+			`{"source":"x","destination":"y","destination_type":"exchange"},`+
+			`{"source":"z","destination":"jobs","destination_type":"queue"}]}`).has(204)
+		registry := r.Nodes[0].Registry()
+		at := make(map[string]uint64)
+		for _, e := range registry.Exchanges {
+			at[e.Metadata.Name] = e.Metadata.ResourceVersion
+		}
+		for _, d := range registry.Definitions {
+			at[d.Spec.Name] = d.Metadata.ResourceVersion
+		}
+		if at["z"] >= at["p"] || at["p"] >= at["x"] || at["p"] >= at["first"] {
+			r.T.Errorf("the last writes have the versions %v", at)
+		}
+	})
+}

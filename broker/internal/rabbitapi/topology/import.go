@@ -16,25 +16,86 @@ import (
 
 // Import writes the entries of a definitions file that are in the host. A dry run only checks them.
 //
-// In a host with queues, a policy may change a route that is in use. It therefore follows the bindings.
+// In a host with queues, a policy may change a route that is in use. Policies and bindings are then written in one
+// order, each after those that complete its target.
 func (h *Host) Import(t *definitions.Topology, dry bool) error {
-	steps := []func(*definitions.Topology, bool) error{h.importPolicies, h.importRoutes}
+	inUse := false
 	h.Declarer.Read(func(state *control.State) {
 		inHost := func(q control.Queue) bool { return strings.HasPrefix(q.Metadata.Name, h.Prefix) }
-		if !dry && len(t.Bindings) > 0 && slices.ContainsFunc(state.Queues(), inHost) {
-			slices.Reverse(steps)
-		}
+		inUse = !dry && len(t.Bindings) > 0 && slices.ContainsFunc(state.Queues(), inHost)
 	})
-	for _, step := range steps {
-		if err := step(t, dry); err != nil {
+	if !inUse {
+		if err := h.importPolicies(t.Policies, dry); err != nil {
 			return err
 		}
 	}
-	return nil
+	if err := h.importResources(t, dry); err != nil {
+		return err
+	}
+	switch {
+	case dry:
+		return importBindings(t.Bindings, h.bindingCheck(t))
+	case inUse:
+		return h.importAlongRoutes(t)
+	}
+	return importBindings(t.Bindings, h.bind)
 }
 
-func (h *Host) importPolicies(t *definitions.Topology, dry bool) error {
+// importAlongRoutes writes the bindings and the policies, once the queues and exchanges exist.
+func (h *Host) importAlongRoutes(t *definitions.Topology) error {
+	var places []definitions.Place
+	bindings := make(map[definitions.Place][]definitions.Binding)
+	targets := make(map[definitions.Place][]definitions.Place)
+	h.Declarer.Read(func(state *control.State) {
+		for _, q := range state.Queues() {
+			places = append(places, definitions.Place{Kind: control.KindQueue, Name: q.Metadata.Name})
+		}
+		for _, e := range state.Exchanges() {
+			source := definitions.ExchangePlace(e.Metadata.Name)
+			places = append(places, source)
+			if e.Spec.AlternateExchange != "" {
+				targets[source] = []definitions.Place{definitions.ExchangePlace(e.Spec.AlternateExchange)}
+			}
+		}
+	})
+	var sources []definitions.Place
+	for _, b := range t.Bindings {
+		source := definitions.ExchangePlace(h.Prefix + b.Source)
+		sources = append(sources, source)
+		bindings[source] = append(bindings[source], b)
+		if b.ToExchange {
+			targets[source] = append(targets[source], definitions.ExchangePlace(h.Prefix+b.Destination))
+		}
+	}
+	var binds, policies []definitions.Step
 	for _, p := range t.Policies {
+		s := definitions.PolicyStep(h.Prefix, &p.Value)
+		s.Replaces = h.storedPolicy(p.Name, p.Operator).Metadata.Name != ""
+		policies = append(policies, s)
+		sources = append(sources, s.Targets...)
+	}
+	for _, p := range lists.TargetsFirst(sources, func(p definitions.Place) []definitions.Place { return targets[p] }) {
+		binds = append(binds, definitions.Step{Place: p, Targets: targets[p]})
+	}
+	var due []definitions.Binding
+	for _, i := range definitions.Interleave(binds, policies, places) {
+		if i < len(binds) {
+			due = append(due, bindings[binds[i].Place]...)
+			continue
+		}
+		if err := importBindings(due, h.bind); err != nil {
+			return err
+		}
+		due = nil
+		if err := h.importPolicies(t.Policies[i-len(binds):][:1], false); err != nil {
+			return err
+		}
+	}
+	return importBindings(due, h.bind)
+}
+
+func (h *Host) importPolicies(all []*definitions.Policy, dry bool) error {
+	for _, p := range all {
 		if _, err := h.PutPolicy(p, dry); err != nil {
 			return within(err, "the policy "+httpapi.Quoted(p.Name))
 		}
@@ -42,8 +103,8 @@ func (h *Host) importPolicies(t *definitions.Topology, dry bool) error {
 	return nil
 }
 
-// importRoutes writes exchanges, queues and bindings.
-func (h *Host) importRoutes(t *definitions.Topology, dry bool) error {
+// importResources writes exchanges and queues.
+func (h *Host) importResources(t *definitions.Topology, dry bool) error {
 	err := declare.Each(t.Exchanges, func(e *definitions.Exchange) error {
 		_, err := h.PutExchange(e, dry)
 		return within(err, "the exchange "+httpapi.Quoted(e.Name))
@@ -51,21 +112,19 @@ func (h *Host) importRoutes(t *definitions.Topology, dry bool) error {
 	if err != nil {
 		return err
 	}
-	err = declare.Each(t.Queues, func(q *definitions.Queue) error {
+	return declare.Each(t.Queues, func(q *definitions.Queue) error {
 		_, err := h.PutQueue(q, dry)
 		return within(err, "the queue "+httpapi.Quoted(q.Name))
 	})
-	if err != nil {
-		return err
-	}
-	bind := h.bindingCheck(t)
-	if !dry {
-		bind = func(b *definitions.Binding) error {
-			_, err := h.Bind(b)
-			return err
-		}
-	}
-	for _, group := range targetsFirst(t.Bindings) {
+}
+
+func (h *Host) bind(b *definitions.Binding) error {
+	_, err := h.Bind(b)
+	return err
+}
+
+func importBindings(all []definitions.Binding, bind func(*definitions.Binding) error) error {
+	for _, group := range targetsFirst(all) {
 		err := declare.Each(group, func(b *definitions.Binding) error {
 			subject := fmt.Sprintf("the binding of %s to %s", httpapi.Quoted(b.Source), httpapi.Quoted(b.Destination))
 			return within(bind(b), subject)

@@ -8,8 +8,37 @@ import (
 
 	"weida/broker/control"
 	"weida/internal/admin/adminclient"
+	"weida/internal/admin/definitions"
+	"weida/internal/admin/specset"
 	"weida/internal/lists"
 )
+
+// WithoutRepeats keeps only the last manifest of each resource. It adds to that manifest the bindings of the earlier
+// ones that it would not remove. With keeps, it would remove none.
+func WithoutRepeats(all []*adminclient.Manifest, keeps bool) []*adminclient.Manifest {
+	last := make(map[definitions.Place]*adminclient.Manifest)
+	for _, m := range all {
+		earlier := last[PlaceOf(m)]
+		last[PlaceOf(m)] = m
+		if earlier == nil {
+			continue
+		}
+		m.Version = cmp.Or(m.Version, earlier.Version)
+		var spec specset.ExchangeSpec
+		_, listed := splitBindings(earlier)
+		if listed == nil || json.Unmarshal(m.Spec, &spec) != nil {
+			continue
+		}
+		if spec.Bindings == nil || spec.KeepOtherBindings || keeps {
+			if spec.Bindings == nil {
+				spec.KeepOtherBindings = listed.keepOthers
+			}
+			spec.Bindings = append(listed.list, spec.Bindings...)
+			m.Spec = adminclient.NewManifest(m.Kind, m.Name, spec).Spec
+		}
+	}
+	return lists.Filter(all, func(m *adminclient.Manifest) bool { return last[PlaceOf(m)] == m })
+}
 
 // inOrder divides the manifests into those that are sent before bindings are added, and those that are sent after that.
 // A resource that exists may pass messages on at any moment, so its route changes only when the new one is complete.
@@ -17,12 +46,9 @@ func inOrder(ctx context.Context, a *adminclient.Client, all []*adminclient.Mani
 	early, late []*adminclient.Manifest,
 ) {
 	early = targetsFirst(definitionsFirst(all))
-	if len(RepeatWarnings(all)) > 0 { // of a repeated resource, the last counts
-		return early, nil
-	}
-	waits := rerouting(ctx, a, all)
+	waits := presentFor(ctx, a, all).rerouting(all)
 	isLate := func(m *adminclient.Manifest) bool { return waits[m] }
-	late = definitionsFirst(lists.Filter(AlongRoutes(early, bindingsOf), isLate))
+	late = definitionsFirst(lists.Filter(alongRoutes(early, bindingsOf), isLate))
 	return harmfulPoliciesLast(ctx, a, slices.DeleteFunc(early, isLate), late)
 }
 

@@ -13,6 +13,7 @@ import (
 	"weida/internal/admin/harm"
 	"weida/internal/admin/status"
 	"weida/internal/admin/wording"
+	"weida/internal/lists"
 )
 
 // Finding is what one manifest would destroy or weaken.
@@ -46,6 +47,7 @@ func review(ctx context.Context, b *binder, all []*adminclient.Manifest, o admin
 	found []Finding, _ error,
 ) {
 	o.DryRun = false
+	all = WithoutRepeats(all, b.keeps)
 	together, err := b.reviewTogether(ctx, all, o)
 	if IsUnanswered(err) {
 		return nil, err
@@ -110,20 +112,12 @@ func (b *binder) reviewTogether(ctx context.Context, all []*adminclient.Manifest
 }
 
 // interact reports whether one manifest can change the harms of another. A policy gives values to queues and exchanges.
-// Clients share bindings, and can pass a secret on. A resource may be repeated.
+// Clients share bindings, and can pass a secret on.
 func interact(all []*adminclient.Manifest) bool {
-	seen := make(map[string]bool)
-	for _, m := range all {
-		id := wording.Resource(m.Kind, m.Name)
-		if m.Kind == control.KindClient {
-			id = string(m.Kind)
-		}
-		if seen[id] || m.Kind == control.KindDefinition {
-			return len(all) > 1
-		}
-		seen[id] = true
+	count := func(kind control.Kind) int {
+		return lists.Count(all, func(m *adminclient.Manifest) bool { return m.Kind == kind })
 	}
-	return false
+	return len(all) > 1 && (count(control.KindDefinition) > 0 || count(control.KindClient) > 1)
 }
 
 // specOf returns a manifest as the node takes it.

@@ -44,13 +44,13 @@ func send(ctx context.Context, b *binder, all []*adminclient.Manifest, verb cont
 	o adminclient.ChangeOptions, report func(*adminclient.Manifest, *adminclient.Resource, error) bool,
 ) (applied []*adminclient.Resource) {
 	s := &sending{binder: b, verb: verb, options: o, report: report, open: make(map[*adminclient.Manifest]*rebinding)}
+	if verb == control.Apply {
+		all = WithoutRepeats(all, b.keeps)
+	}
 	early, late := inOrder(ctx, b.api, all)
 	s.sendSpecs(ctx, early, "no queue or exchange was applied, because they may need it")
-	all = AlongRoutes(slices.Concat(early, late), bindingsOf)
-	late = s.completeExchanges(ctx, all, late)
-	if !s.stopped {
-		s.sendSpecs(ctx, late, "the manifests that wait for it were not applied")
-	}
+	all = alongRoutes(slices.Concat(early, late), bindingsOf)
+	s.completeRoutes(ctx, presentFor(ctx, b.api, all).Turns(all, late, bindingsOf), late)
 	for _, m := range slices.Backward(all) { // an exchange keeps its bindings as long as it gets messages
 		if r := s.open[m]; r != nil && !r.waits && ctx.Err() == nil {
 			s.show(m, b.remove(consentOf(ctx, m), r, s.incomplete || s.stopped))
@@ -106,46 +106,39 @@ func (s *sending) sendSpecs(ctx context.Context, all []*adminclient.Manifest, no
 	})
 }
 
-// completeExchanges gives each exchange its new bindings, and then its late spec unless that waits for a policy. It
-// returns the late manifests that remain.
-func (s *sending) completeExchanges(ctx context.Context, all, late []*adminclient.Manifest) []*adminclient.Manifest {
-	last := make(map[string]*adminclient.Manifest) // of a repeated exchange, only that one removes bindings
-	for _, m := range all {
-		if s.open[m] != nil {
-			last[m.Name] = m
-		}
+// completeRoutes adds the new bindings, and sends the late specs.
+func (s *sending) completeRoutes(ctx context.Context, turns []Turn, late []*adminclient.Manifest) {
+	unsent := make(map[*adminclient.Manifest]bool)
+	for _, m := range late {
+		unsent[m] = true
 	}
-	wasStopped := s.stopped // exchanges that were applied before that still get their bindings
-	for _, m := range all {
-		if s.stopped != wasStopped || ctx.Err() != nil {
-			clear(s.open)
-			break
-		}
-		if s.open[m] != nil {
-			s.addBindings(ctx, m, last[m.Name] != m)
-		}
-		if m.Kind != control.KindExchange || s.stopped || !slices.Contains(late, m) {
-			continue
-		}
-		if s.addBindings(ctx, m, false) {
-			if isPolicy(late[0]) {
-				continue
+	var due []*adminclient.Manifest // specs that follow each other are sent together
+	wasStopped := s.stopped         // exchanges that were applied before that still get their bindings
+	for i, t := range turns {
+		switch m := t.Manifest; {
+		case s.stopped != wasStopped || ctx.Err() != nil:
+			if t.Binds {
+				delete(s.open, m)
 			}
-			s.sendSpecs(ctx, []*adminclient.Manifest{m}, "")
+		case t.Binds && (s.open[m] != nil || unsent[m] && !s.stopped):
+			unsent[m] = s.addBindings(ctx, m) && unsent[m]
+		case !t.Binds && unsent[m]:
+			due = append(due, m)
 		}
-		late = slices.DeleteFunc(late, func(other *adminclient.Manifest) bool { return other == m })
+		if !s.stopped && (i+1 == len(turns) || turns[i+1].Binds) {
+			s.sendSpecs(ctx, due, "the manifests that wait for it were not applied")
+			due = nil
+		}
 	}
-	return late
 }
 
 // addBindings reports an exchange that is then done or has failed. It returns false in the second case.
-func (s *sending) addBindings(ctx context.Context, m *adminclient.Manifest, keepOthers bool) bool {
+func (s *sending) addBindings(ctx context.Context, m *adminclient.Manifest) bool {
 	spec, wanted := splitBindings(m)
 	if wanted == nil {
 		return true
 	}
 	ctx = consentOf(ctx, m)
-	wanted.keepOthers = wanted.keepOthers || keepOthers
 	r := cmp.Or(s.open[m], &rebinding{waits: true})
 	s.open[m] = r
 	var err error

@@ -11,7 +11,9 @@ import (
 	"weida/cmd/weida/internal/apply"
 	"weida/cmd/weida/internal/archive"
 	"weida/internal/admin/adminclient"
+	"weida/internal/admin/definitions"
 	"weida/internal/admin/wording"
+	"weida/internal/lists"
 )
 
 // This file holds what backup and restore do about exchanges and their bindings.
@@ -185,17 +187,58 @@ func (p *restorePlanner) exchangesTo(ctx context.Context, queue string) (exchang
 	}
 }
 
-// bind adds the missing bindings, each with the creators that it had.
-func (r *restoreRun) bind(ctx context.Context, steps []*restoreStep) error {
-	var all []*adminclient.Manifest
-	stepOf := make(map[*adminclient.Manifest]*restoreStep)
+// present returns the resources that the cluster had before the restore.
+func (r *restoreRun) present() apply.Present {
+	present := make(apply.Present)
+	for _, it := range r.existing {
+		present[definitions.Place{Kind: it.Kind, Name: it.Metadata.Name}] = it
+	}
+	return present
+}
+
+// latePolicies returns the new policies that wait for the bindings, because they may change a route that is in use. A
+// resource that is created or loaded needs its policy before that, and a policy never precedes one that wins over it.
+func (r *restoreRun) latePolicies(steps []*restoreStep) (late []*restoreStep) {
+	places := r.present().Places(lists.Map(steps, func(s *restoreStep) *adminclient.Manifest { return s.manifest }))
+	early := make(map[definitions.Place]bool) // the places whose policies cannot wait
 	for _, s := range steps {
-		all = append(all, s.manifest)
+		early[apply.PlaceOf(s.manifest)] = s.existing == nil || s.left() > 0
+	}
+	for _, s := range slices.Backward(steps) {
+		policy := apply.StepOf(s.manifest)
+		if s.existing != nil || policy.Policy == nil {
+			continue
+		}
+		matched := lists.Filter(places, policy.Matches)
+		cannotWait := func(p definitions.Place) bool { return early[p] }
+		if len(matched) > 0 && !slices.ContainsFunc(matched, cannotWait) {
+			late = append(late, s)
+			continue
+		}
+		for _, p := range matched {
+			early[p] = true
+		}
+	}
+	slices.Reverse(late)
+	return late
+}
+
+// bind adds the missing bindings, each with the creators that it had, and creates the late policies.
+func (r *restoreRun) bind(ctx context.Context, steps, late []*restoreStep) error {
+	stepOf := make(map[*adminclient.Manifest]*restoreStep)
+	manifestOf := func(s *restoreStep) *adminclient.Manifest {
 		stepOf[s.manifest] = s
+		return s.manifest
 	}
 	bindingsOf := func(m *adminclient.Manifest) []control.Binding { return stepOf[m].bindings }
-	for _, m := range apply.AlongRoutes(all, bindingsOf) {
-		s := stepOf[m]
+	for _, turn := range r.present().Turns(lists.Map(steps, manifestOf), lists.Map(late, manifestOf), bindingsOf) {
+		s := stepOf[turn.Manifest]
+		if !turn.Binds {
+			if err := r.create(ctx, []*restoreStep{s}); err != nil {
+				return err
+			}
+			continue
+		}
 		if _, err := r.api.Bind(ctx, s.manifest.Name, s.bindings, adminclient.BindOptions{Restore: true}); err != nil {
 			return s.failed(err)
 		}

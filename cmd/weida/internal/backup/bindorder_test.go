@@ -4,6 +4,8 @@ import (
 	"testing"
 
 	"weida/broker/control"
+	"weida/cmd/weida/internal/archive"
+	"weida/internal/admin/adminclient"
 	"weida/internal/testbed/virtual"
 )
 
@@ -25,6 +27,42 @@ func TestRestoreBindsATargetFirst(t *testing.T) {
 		succeed(t, err)
 		if source.Metadata.ResourceVersion <= target.Metadata.ResourceVersion {
 			t.Errorf("the source has %+v, and its target %+v", source.Metadata, target.Metadata)
+		}
+	})
+}
+
+func policyResource(name, value string) archive.Resource {
+	spec := control.DefinitionSpec{Type: "policy", VirtualHost: "/", Name: name, Value: value}
+	m := adminclient.NewManifest(control.KindDefinition, name, spec)
+	return archive.Resource{Kind: string(m.Kind), Name: name, Spec: m.Spec}
+}
+
+func fanoutResource(name string, bindings ...archive.Binding) archive.Resource {
+	spec := []byte(`{"type":"fanout"}`)
+	return archive.Resource{Kind: string(control.KindExchange), Name: name, Spec: spec, Bindings: bindings}
+}
+
+func TestRestoreReroutesAnExchangeAfterItsTargetIsBound(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		c := startTestCluster(t, 1)
+		c.MakeExchange("front", control.ExchangeFanout)
+		c.MakeExchange("live", control.ExchangeFanout)
+		contents := c.backUpAll()
+		contents.Resources = []archive.Resource{
+			policyResource("p", `{"pattern":"^live","definition":{"alternate-exchange":"spare"}}`),
+			fanoutResource("front", archive.Binding{Exchange: "live"}),
+			fanoutResource("spare", archive.Binding{Queue: "demo"}),
+		}
+		c.restoreAll(contents)
+		version := func(kind control.Kind, name string) uint64 {
+			it, err := c.api.Get(c.Ctx, kind, name)
+			succeed(t, err)
+			return it.Metadata.ResourceVersion
+		}
+		spare, front := version(control.KindExchange, "spare"), version(control.KindExchange, "front")
+		if policy := version(control.KindDefinition, "p"); spare >= policy || policy >= front {
+			t.Errorf("the target has the version %d, the policy %d, and the source %d", spare, policy, front)
 		}
 	})
 }

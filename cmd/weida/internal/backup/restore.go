@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -44,6 +45,7 @@ type restoreRun struct {
 	client   *client.Client
 	producer string                           // the id under which the messages are published
 	version  uint32                           // the cluster version
+	existing map[string]*adminclient.Resource // before the restore, by KIND/NAME
 	listed   map[uint64]*adminclient.Resource // the queues as awaitReady last saw them, by uid
 	quotas   bool                             // the cluster has a quota, which must not refuse the restore
 	skipped  []Line                           // the resources that the plan leaves out
@@ -163,8 +165,10 @@ func listContents(report *Report, b *archive.Backup) {
 func (r *restoreRun) execute(ctx context.Context, steps []*restoreStep) error {
 	var records, queues, others, last []*restoreStep
 	var total uint64
+	late := r.latePolicies(steps)
 	for _, s := range steps {
 		switch {
+		case slices.Contains(late, s):
 		case s.queue != nil:
 			queues, total = append(queues, s), total+s.queue.Bytes
 		case s.manifest.Kind == control.KindDefinition:
@@ -193,7 +197,7 @@ func (r *restoreRun) execute(ctx context.Context, steps []*restoreStep) error {
 	if err := r.create(ctx, others); err != nil {
 		return err
 	}
-	if err := r.bind(ctx, others); err != nil {
+	if err := r.bind(ctx, others, late); err != nil {
 		return err
 	}
 	if err := r.create(ctx, last); err != nil {

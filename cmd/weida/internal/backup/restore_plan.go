@@ -85,7 +85,6 @@ func (s *restoreStep) line() Line {
 // restorePlanner checks a backup against a cluster. It changes nothing.
 type restorePlanner struct {
 	*restoreRun
-	existing   map[string]*adminclient.Resource // by KIND/NAME
 	connectors []*adminclient.Resource
 	nodes      map[string]bool // names and fingerprints of the members
 	members    int             // that take replicas
@@ -98,8 +97,9 @@ type restorePlanner struct {
 
 // plan returns the steps of a restore: the queues first and the connectors last. Its error lists every obstacle.
 func (r *restoreRun) plan(ctx context.Context, b *archive.Backup) ([]*restoreStep, error) {
+	r.existing = make(map[string]*adminclient.Resource)
 	p := &restorePlanner{
-		restoreRun: r, existing: make(map[string]*adminclient.Resource), nodes: make(map[string]bool),
+		restoreRun: r, nodes: make(map[string]bool),
 		silent: make(map[string]bool), filled: make(map[string]bool),
 	}
 	if err := p.survey(ctx); err != nil {
