@@ -3,6 +3,7 @@ package backup
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -221,6 +222,34 @@ func (r *restoreRun) latePolicies(steps []*restoreStep) (late []*restoreStep) {
 	}
 	slices.Reverse(late)
 	return late
+}
+
+// holdLiveQueues holds the dead letters that the cluster's own queues send to an exchange which lacks bindings. A full
+// queue would drop them. It reads the queues again, because a restored policy may have changed their routes.
+func (r *restoreRun) holdLiveQueues(ctx context.Context, steps []*restoreStep, held holds) error {
+	incomplete := make(map[string]bool)
+	for _, s := range steps {
+		if s.manifest.Kind == control.KindExchange && (s.existing == nil || len(s.bindings) > 0) {
+			incomplete[s.manifest.Name] = true
+		}
+	}
+	queues, err := listCurrent(ctx, r.api, control.KindQueue, true)
+	if err != nil {
+		return err
+	}
+	for _, q := range queues {
+		name, delivery := wording.Resource(q.Kind, q.Metadata.Name), policyOf(q.Spec)
+		if r.existing[name] == nil || held[q.Metadata.Name] != nil || !incomplete[delivery.DeadLetterExchange] {
+			continue
+		}
+		h, err := beginHold(ctx, r.api, q, r.Timeout)
+		if err == nil {
+			held[q.Metadata.Name] = h
+		} else if !errors.Is(err, errQueueDeleted) {
+			return fmt.Errorf("%s: %w", name, err)
+		}
+	}
+	return nil
 }
 
 // bind adds the missing bindings, each with the creators that it had, and creates the late policies.

@@ -1,7 +1,11 @@
 package backup
 
 import (
+	"fmt"
+	"sync"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"weida/broker/control"
 	"weida/cmd/weida/internal/archive"
@@ -63,6 +67,38 @@ func TestRestoreReroutesAnExchangeAfterItsTargetIsBound(t *testing.T) {
 		spare, front := version(control.KindExchange, "spare"), version(control.KindExchange, "front")
 		if policy := version(control.KindDefinition, "p"); spare >= policy || policy >= front {
 			t.Errorf("the target has the version %d, the policy %d, and the source %d", spare, policy, front)
+		}
+	})
+}
+
+// A full queue keeps its dead letters while their exchange is absent, and drops them while that has no bindings.
+func TestRestoreDropsNoDeadLetterOfALiveQueue(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		c := startTestCluster(t, 1)
+		contents := c.backUpAll()
+		c.MakeQueue("full", control.QueueSpec{Delivery: control.DeliveryPolicy{MaxLength: 1, DeadLetterExchange: "dlx"}})
+		contents.Resources = []archive.Resource{fanoutResource("dlx", archive.Binding{Queue: "demo"})}
+		for i := range 300 {
+			contents.Resources = append(contents.Resources, fanoutResource(fmt.Sprint("other", i)))
+		}
+		var restored atomic.Bool
+		var publisher sync.WaitGroup
+		var confirmed uint64
+		publisher.Go(func() {
+			for !restored.Load() {
+				if _, err := c.client.Publish(c.Ctx, "full", nil); err == nil {
+					confirmed++
+				}
+			}
+		})
+		time.Sleep(time.Second / 10)
+		c.restoreAll(contents)
+		restored.Store(true)
+		publisher.Wait()
+		time.Sleep(30 * time.Second)
+		if got := c.Live("demo").Ready + c.Live("full").Ready; got != confirmed || got < 2 {
+			t.Errorf("the queues have %d of %d messages", got, confirmed)
 		}
 	})
 }

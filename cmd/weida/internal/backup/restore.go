@@ -194,6 +194,9 @@ func (r *restoreRun) execute(ctx context.Context, steps []*restoreStep) error {
 	if err := r.loadAll(ctx, queues, total, held); err != nil {
 		return err
 	}
+	if err := r.holdLiveQueues(ctx, others, held); err != nil {
+		return err
+	}
 	if err := r.create(ctx, others); err != nil {
 		return err
 	}
