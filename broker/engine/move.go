@@ -127,6 +127,7 @@ type Mover struct {
 	ordered   *orderedRedrives
 	waits     blockedPrefix
 	due       dueRouting
+	late      lateExchange
 }
 
 // NewMover returns a Mover for the current LeaderTerm. The caller closes it.

@@ -19,6 +19,24 @@ import (
 // catchUpPause is how long unroutable messages wait after the registry has failed to catch up.
 const catchUpPause = 10 * time.Second
 
+// bindingWait is how long dead letters that have waited for their exchange go on waiting for its bindings. Every client
+// creates an exchange before it binds it.
+const bindingWait = time.Minute
+
+// lateExchange follows a dead-letter exchange that was absent when a message needed it.
+type lateExchange struct {
+	absent  bool
+	boundBy time.Time // the end of bindingWait
+}
+
+// saw records whether the exchange exists now.
+func (e *lateExchange) saw(exists bool, now time.Time) {
+	if exists && e.absent {
+		e.boundBy = now.Add(bindingWait)
+	}
+	e.absent = !exists
+}
+
 // currentPort is a MovePort whose registry can catch up. With any other, no message is dropped.
 type currentPort interface {
 	// CatchUp waits until the registry has all that the control leader has, and reports whether it does.
@@ -47,10 +65,10 @@ func (p *deadLetterPlanner) isUnroutable(msg *queue.Message, route *deadLetterRo
 	return p.drops && p.view.MayDrop(msg.Offset) && route.unmatched && !p.m.awaitsBindings(msg)
 }
 
-// awaitsBindings reports whether a restore may have yet to make the bindings of a message. The queue of a delayed
-// exchange routes nothing before that.
+// awaitsBindings reports whether a restore, or the creator of a late exchange, may have yet to make the bindings of a
+// message. The queue of a delayed exchange routes nothing before that.
 func (m *Mover) awaitsBindings(msg *queue.Message) bool {
-	return !m.routesDue() && m.source.isRestored(msg.Offset)
+	return !m.routesDue() && (m.q.o.Clock.Now().Before(m.late.boundBy) || m.source.isRestored(msg.Offset))
 }
 
 // matchesNothing reports whether the exchange exists, and has no route for a message, not even one that is stopped or
@@ -60,10 +78,13 @@ func (r *deadLetterRouter) matchesNothing(s *control.State, m routing.Message) b
 	if r.stamp.Due {
 		return r.m.hasNoRoute(s, exchange, &m)
 	}
-	if e, found := s.Exchange(exchange); found {
+	e, found := s.Exchange(exchange)
+	standard := routing.StandardExchanges[exchange[strings.LastIndexByte(exchange, '/')+1:]] != ""
+	r.m.late.saw(found || standard, r.m.q.o.Clock.Now())
+	if found {
 		return routing.MatchesNothing(control.RoutesOf(s), e.Metadata.UID, &m)
 	}
-	return routing.StandardExchanges[exchange[strings.LastIndexByte(exchange, '/')+1:]] != ""
+	return standard
 }
 
 // dropUnroutable drops those dead messages of a plan for which the current registry has no route either. It returns the

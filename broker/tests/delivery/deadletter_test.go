@@ -249,6 +249,34 @@ func TestDeadLettersOfDeletedQueues(t *testing.T) {
 	})
 }
 
+// Every client creates an exchange before it binds it. The dead letters that have waited for it outlast that gap.
+func TestDeadLettersWaitForTheBindingsOfALateExchange(t *testing.T) {
+	t.Parallel()
+	for name, binds := range map[string]bool{"bound": true, "never bound": false} {
+		virtual.Run(t, name, func(t *testing.T) {
+			r := newMoveRig(t, 1)
+			r.MakeQueue("dead", control.QueueSpec{})
+			policy := control.DeliveryPolicy{MaxLength: 1, DeadLetterExchange: "late"}
+			r.MakeQueue("jobs", control.QueueSpec{Delivery: policy})
+			for _, body := range smallBodies(5) {
+				r.Store(r.c, "jobs", client.Message{Bytes: body})
+			}
+			r.awaitTrouble("jobs", "late")
+			time.Sleep(2 * time.Minute)
+			r.MakeExchange("late", control.ExchangeFanout)
+			time.Sleep(30 * time.Second)
+			if binds {
+				r.Bind("late", control.Binding{Queue: "dead"})
+				r.awaitMoved("jobs", 4)
+				r.holds("dead", nil, smallBodies(4))
+				return
+			}
+			time.Sleep(time.Minute)
+			r.AwaitLive("jobs", "four are dropped", func(l admin.Live) bool { return l.Dropped == 4 && l.Dead == 0 })
+		})
+	}
+}
+
 func TestRedriveNeedsClusterVersion(t *testing.T) {
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
