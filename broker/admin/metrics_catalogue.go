@@ -41,6 +41,8 @@ var sumFamilies = []metric{
 		"outcome"),
 	counter("weida_routed_stopped_total",
 		"Messages that reached no queue since the node started, because all bindings that match them are stopped."),
+	counter("weida_routed_outdated_total",
+		"Messages that were refused since the node started, because they reached no queue by bindings that may be old."),
 	gauge("weida_bindings_stopped",
 		"Bindings that route nothing, because their creators lack the permissions. Only such exchanges appear.", "exchange"),
 	gauge("weida_quota_used", "Use of a quota in the whole cluster: queues, exchanges, bindings or bytes.",

@@ -63,6 +63,7 @@ func emitCounters(e emit, c Counters) {
 	e.count("weida_publishes_indeterminate_total", c.Indeterminate)
 	e.each("weida_routed_total", c.Routed)
 	e.count("weida_routed_stopped_total", c.RoutedStopped)
+	e.count("weida_routed_outdated_total", c.RoutedOutdated)
 	e.count("weida_deliveries_total", c.Delivered)
 	e.count("weida_settles_total", c.Settled)
 	e.count("weida_bodies_in_flight_bytes", c.BodyBytes)

@@ -6439,6 +6439,9 @@ components:
         routedStopped:
           type: integer
           format: uint64
+        routedOutdated:
+          type: integer
+          format: uint64
         latency:
           type: object
           additionalProperties:

@@ -33,6 +33,7 @@ type job = ledger.Message[jobState]
 type jobBatch struct {
 	ids              []int
 	dropped, stopped int // what its counters of unroutable messages and of stopped bindings have gained
+	outdated         int // the same for the refusals of a node whose bindings may be old
 }
 
 // jobQueueState is a queue after the drain. Its counters are replicated, so they outlast the nodes' processes.
@@ -56,7 +57,7 @@ func (l *jobLedger) addBatch(b jobBatch) {
 const (
 	droppedUnroutable  = "unroutable, dropped and counted"
 	returnedUnroutable = "unroutable, returned"
-	nackedStopped      = "nacked by a stopped binding and counted"
+	nackedStopped      = "nacked for a stopped or old binding and counted"
 	// droppedUnread is the only outcome that a run need not have.
 	droppedUnread = "unroutable; the connection ended before the counter was read"
 )
@@ -183,8 +184,9 @@ func (l *jobLedger) checkUnrouted(r *jobReport) {
 		if n := outcomes[droppedUnroutable]; n > b.dropped {
 			r.violate("%d of the jobs %v were confirmed and are gone, but their node counts %d drops", n, b.ids, b.dropped)
 		}
-		if n := outcomes[nackedStopped]; n > b.stopped {
-			r.violate("%d of the jobs %v met a stopped binding, but their node counts %d", n, b.ids, b.stopped)
+		if n := outcomes[nackedStopped]; n > b.stopped+b.outdated {
+			r.violate("%d of the jobs %v met a stopped binding or old bindings, but their node counts %d and %d",
+				n, b.ids, b.stopped, b.outdated)
 		}
 	}
 	for j := range l.All() {

@@ -72,8 +72,9 @@ func (l *jobLoad) produce(ctx context.Context, ch *amqp.Channel, rng *rand.Rand)
 
 // The counters of a process for the messages that reach no queue.
 const (
-	droppedMetric = "weida_amqp_unroutable_dropped_total"
-	stoppedMetric = "weida_routed_stopped_total"
+	droppedMetric  = "weida_amqp_unroutable_dropped_total"
+	stoppedMetric  = "weida_routed_stopped_total"
+	outdatedMetric = "weida_routed_outdated_total"
 )
 
 // produceChanging publishes batches with changingKey until the channel or ctx ends. It reads the node's counters before
@@ -100,6 +101,7 @@ func (l *jobLoad) produceChanging(ctx context.Context, ch *amqp.Channel, s *node
 		}
 		b.dropped = int(after[droppedMetric] - before[droppedMetric])
 		b.stopped = int(after[stoppedMetric] - before[stoppedMetric])
+		b.outdated = int(after[outdatedMetric] - before[outdatedMetric])
 		l.ledger.addBatch(b)
 		before = after
 		switch {

@@ -20,6 +20,9 @@ var ErrStopped = &wire.Error{Code: wire.Unroutable, Detail: "The bindings that m
 var ErrOutdated = &wire.Error{Code: wire.Unroutable, Detail: "The message reaches no queue by this node's bindings, " +
 	"and no leader of the control group confirms that those are current"}
 
+// errOutdatedRetry is ErrOutdated for other publishers.
+var errOutdatedRetry = &wire.Error{Code: wire.NoQuorum, Detail: ErrOutdated.Detail}
+
 // Keys are the routing keys of a message. Each has at most routing.KeyMax bytes.
 type Keys struct {
 	First   string

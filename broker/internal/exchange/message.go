@@ -71,7 +71,7 @@ func (m *Message) RequireRoute() *wire.Error {
 	if m.hasRoute() {
 		return nil
 	}
-	return m.unroutable()
+	return m.router.refuse(m.unroutable())
 }
 
 func (m *Message) hasRoute() bool {
@@ -84,7 +84,7 @@ func (m *Message) unroutable() *wire.Error {
 	case m.outdated && m.numbered:
 		return ErrOutdated
 	case m.outdated: // its publisher may allow wire.Unroutable
-		return &wire.Error{Code: wire.NoQuorum, Detail: ErrOutdated.Detail}
+		return errOutdatedRetry
 	}
 	return &wire.Error{Code: wire.Unroutable, Detail: fmt.Sprintf(
 		"The routing key %q reaches no queue from the exchange %q", m.keys.First, m.exchange)}

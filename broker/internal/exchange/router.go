@@ -68,19 +68,20 @@ type Options struct {
 
 // Router holds what the publishers of a node share. Its methods may be called from any goroutine.
 type Router struct {
-	o        Options
-	ctx      context.Context // ends with Close
-	cancel   context.CancelFunc
-	spawning sync.Mutex // orders cancel and running.Go
-	running  sync.WaitGroup
-	follower follower
-	outdated outdated
-	waker    waker
-	finder   finder        // of all senders; used only within o.Read
-	stopped  atomic.Uint64 // messages that were refused with ErrStopped
-	tooLarge sizeRefusals
-	keeper   keeper
-	producer string // see keyOf
+	o           Options
+	ctx         context.Context // ends with Close
+	cancel      context.CancelFunc
+	spawning    sync.Mutex // orders cancel and running.Go
+	running     sync.WaitGroup
+	follower    follower
+	outdated    outdated
+	waker       waker
+	finder      finder        // of all senders; used only within o.Read
+	stopped     atomic.Uint64 // messages that were refused with ErrStopped
+	unconfirmed atomic.Uint64 // messages that were refused because the bindings may be old
+	tooLarge    sizeRefusals
+	keeper      keeper
+	producer    string // see keyOf
 
 	dialing sync.Mutex
 	client  *client.Client // guarded by dialing; nil until the first copy
@@ -121,10 +122,16 @@ func (r *Router) Close() {
 // Stopped returns how many messages were refused with ErrStopped.
 func (r *Router) Stopped() uint64 { return r.stopped.Load() }
 
+// Outdated returns how many messages were refused because the bindings may be old.
+func (r *Router) Outdated() uint64 { return r.unconfirmed.Load() }
+
 // refuse counts the refusal of a message as a whole, and returns it.
 func (r *Router) refuse(why *wire.Error) *wire.Error {
-	if why == ErrStopped {
+	switch why {
+	case ErrStopped:
 		r.stopped.Add(1)
+	case ErrOutdated, errOutdatedRetry:
+		r.unconfirmed.Add(1)
 	}
 	return why
 }

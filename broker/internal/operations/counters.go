@@ -18,6 +18,7 @@ func (o *Node) Counters() admin.Counters {
 		out.UDPDropped = l.DroppedDatagrams()
 	}
 	out.RoutedStopped = o.c.Router.Stopped()
+	out.RoutedOutdated = o.c.Router.Outdated()
 	out.QuotaRefusals, out.QuotaHeld = o.c.Quotas.Refusals(), o.c.Quotas.Held()
 	out.Issuers = o.c.IssuerCounters()
 	out.Kafka = o.Ports.KafkaServer.Load().Counters()

@@ -17,6 +17,8 @@ type Counters struct {
 	Routed map[string]uint64 `json:"routed,omitempty"`
 	// RoutedStopped counts the messages that only stopped bindings would have led to a queue.
 	RoutedStopped uint64 `json:"routedStopped,omitempty"`
+	// RoutedOutdated counts the messages that were refused because they reached no queue by bindings that may be old.
+	RoutedOutdated uint64 `json:"routedOutdated,omitempty"`
 
 	// Latency is the time from a message's proposal on the queue's leader to its evidence of storage, by level.
 	Latency map[string]Histogram `json:"latency,omitempty"`
