@@ -31,7 +31,7 @@ var _ access.TokenKeys = (*apiKeys)(nil)
 // Logins gives all ports one limit on the logins that wait for the registry.
 func (k *apiKeys) Logins() *access.Logins { return k.logins }
 
-// Lookup implements admin.Keys.
+// Lookup implements access.Keys.
 func (k *apiKeys) Lookup(key endpoint.Fingerprint) (access.Principal, bool) {
 	if key == k.own {
 		return access.Trusted(key, endpoint.RoleAdmin), true

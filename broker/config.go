@@ -9,11 +9,12 @@ import (
 	"regexp"
 	"time"
 
-	"weida/broker/admin"
 	"weida/broker/connector/driver"
 	"weida/broker/control"
 	"weida/broker/endpoint"
+	"weida/broker/internal/session"
 	"weida/fsync"
+	"weida/internal/admin/status"
 	"weida/internal/host/asynclog"
 	"weida/internal/host/memory"
 	"weida/internal/testhook"
@@ -61,7 +62,7 @@ type Config struct {
 	// and HTTP requests for messages wait until then.
 	SetUp <-chan struct{}
 	// Version is what the admin API reports as the node's version.
-	Version admin.Version
+	Version status.Version
 	// Profile makes the admin API serve profiles.
 	Profile bool
 	// MessageMax is the largest message in bytes; 1 GiB if zero.
@@ -122,7 +123,7 @@ type Config struct {
 	Log *slog.Logger
 
 	test   testhook.Settings
-	router Router // only tests set it, for a node without seeds
+	router session.Router // only tests set it, for a node without seeds
 }
 
 // transferBytesMin is the rate below which the install of a snapshot could time out.
@@ -179,9 +180,9 @@ const flushIntervalMax = time.Minute
 // alone is the Router of a node that knows no other.
 type alone struct{}
 
-func (alone) Node(raftstore.NodeID) (NodeAddress, bool) { return NodeAddress{}, false }
-func (alone) Queue(string) (NodeAddress, bool)          { return NodeAddress{}, false }
-func (alone) Member(endpoint.Fingerprint) bool          { return false }
+func (alone) Node(raftstore.NodeID) (session.NodeAddress, bool) { return session.NodeAddress{}, false }
+func (alone) Queue(string) (session.NodeAddress, bool)          { return session.NodeAddress{}, false }
+func (alone) Member(endpoint.Fingerprint) bool                  { return false }
 
 // Consensus holds the settings of replicated groups. They apply to all groups of a node, and must be the same on every
 // node of a cluster. Zero values take the defaults.

@@ -12,6 +12,7 @@ import (
 
 	"weida/broker/admin"
 	"weida/broker/endpoint"
+	"weida/broker/internal/access"
 	"weida/broker/internal/gateway"
 	"weida/broker/internal/httpapi"
 	"weida/broker/internal/rabbitapi"
@@ -29,7 +30,7 @@ type httpPorts struct {
 }
 
 // listen opens the configured ports. After an error the caller must still call close.
-func (p *httpPorts) listen(c *Config, node admin.Node, keys admin.Keys, messages *gateway.Gateway, https *httpsPort,
+func (p *httpPorts) listen(c *Config, node admin.Node, keys access.Keys, messages *gateway.Gateway, https *httpsPort,
 	rabbit rabbitapi.Options,
 ) (err error) {
 	p.messages = messages

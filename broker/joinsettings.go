@@ -6,21 +6,20 @@ import (
 	"slices"
 	"strconv"
 
-	"weida/broker/admin"
 	"weida/broker/control"
 	"weida/internal/admin/status"
 )
 
-// JoinSettings implements admin.Joinable.
-func (n *Node) JoinSettings() admin.JoinSettings {
-	s := admin.JoinSettings{Trust: []admin.TrustedKey{}, FileKeys: n.c.FileKeys}
+// JoinSettings describes the cluster to a new node.
+func (n *Node) JoinSettings() status.JoinSettings {
+	s := status.JoinSettings{Trust: []status.TrustedKey{}, FileKeys: n.c.FileKeys}
 	if n.cluster.Peers != nil {
 		s.Cluster = n.cluster.Peers.ClusterID()
 	}
 	for key, role := range n.c.Trust.All() {
-		s.Trust = append(s.Trust, admin.TrustedKey{Fingerprint: key.String(), Role: string(role)})
+		s.Trust = append(s.Trust, status.TrustedKey{Fingerprint: key.String(), Role: string(role)})
 	}
-	slices.SortFunc(s.Trust, func(a, b admin.TrustedKey) int { return cmp.Compare(a.Fingerprint, b.Fingerprint) })
+	slices.SortFunc(s.Trust, func(a, b status.TrustedKey) int { return cmp.Compare(a.Fingerprint, b.Fingerprint) })
 	if n.c.MessageMax != messageMaxDefault {
 		s.MessageMax = n.c.MessageMax
 	}

@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"net"
 
-	"weida/broker/admin"
 	"weida/broker/endpoint"
 	"weida/broker/internal/kafkaquorum"
+	"weida/internal/admin/status"
 	"weida/internal/host/socket"
 )
 
@@ -50,7 +50,7 @@ func (n *Node) listenKafka() error {
 		ClusterID: n.clusterID,
 	})
 	n.ops.Ports.KafkaServer.Store(n.kafka)
-	n.ops.Ports.Kafka.Store(&admin.KafkaListener{Listen: l.Addr().String(), Advertise: k.Advertise})
+	n.ops.Ports.Kafka.Store(&status.KafkaListener{Listen: l.Addr().String(), Advertise: k.Advertise})
 	return nil
 }
 

@@ -9,7 +9,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"weida/broker/admin"
 	"weida/broker/connector/driver"
 	"weida/broker/control"
 	"weida/broker/endpoint"
@@ -26,6 +25,7 @@ import (
 	"weida/broker/internal/session"
 	"weida/broker/internal/sso"
 	"weida/broker/queue"
+	"weida/internal/admin/status"
 	"weida/internal/cluster/placement"
 	"weida/internal/host/memory"
 	"weida/internal/host/wait"
@@ -191,7 +191,7 @@ func (n *Node) operationsConfig() operations.Config {
 	return operations.Config{
 		Name: c.Name, Fingerprint: n.Fingerprint().String(), Log: c.Log, Trust: c.Trust, MessageMax: c.MessageMax,
 		Drivers: c.Drivers, MaxVersion: c.test.VersionLimit, Build: c.Version, Memory: n.memory, Redo: c.Redo,
-		Consensus: admin.ConsensusSettings{
+		Consensus: status.ConsensusSettings{
 			Election: c.Consensus.Election.Seconds(), Heartbeat: c.Consensus.Heartbeat.Seconds(), Streams: c.Consensus.Streams,
 		},
 		Cluster: n.cluster, Host: n.storage.host, Flusher: n.storage.flusher, Store: n.storage.store, Router: n.router,
@@ -356,6 +356,9 @@ func (n *Node) Err() error { return n.storage.host.Err() }
 // Displaced is closed when the node was removed from its cluster, or another process has taken its place. The node then
 // closes its links, so it takes part in no vote and no evidence. The process must exit.
 func (n *Node) Displaced() <-chan struct{} { return n.cluster.Displaced() }
+
+// RemovedError says that the node was removed from its cluster. Its field Number is the node's number.
+type RemovedError = cluster.RemovedError
 
 // DisplacedBy returns why Displaced is closed: a *peer.DisplacedError or a *RemovedError. Until then it returns nil.
 func (n *Node) DisplacedBy() error { return n.cluster.DisplacedBy() }

@@ -3,8 +3,8 @@ package broker
 import (
 	"context"
 
-	"weida/broker/admin"
 	"weida/broker/control"
+	"weida/internal/admin/status"
 )
 
 // This file lets a program that embeds a node do what the admin API does.
@@ -39,7 +39,8 @@ func (n *Node) AwaitQueue(ctx context.Context, name string) error {
 	return n.cluster.AwaitQueue(ctx, name)
 }
 
-// Mutate implements admin.Node.
+// Mutate proposes a change of the registry and waits for its entry. A refusal is in the result.
+// An error is a *wire.Error, and says whether the change may have been made.
 func (n *Node) Mutate(ctx context.Context, m control.Mutation) (control.Result, error) {
 	return n.ops.Mutate(ctx, m)
 }
@@ -49,37 +50,37 @@ func (n *Node) Bind(ctx context.Context, c control.Bind) (control.Result, error)
 	return n.ops.Bind(ctx, c, false)
 }
 
-// Try implements admin.Node.
+// Try returns the result that a mutation would have now. It proposes nothing.
 func (n *Node) Try(m control.Mutation) control.Result { return n.ops.Try(m) }
 
-// Registry implements admin.Node.
-func (n *Node) Registry() admin.Registry { return n.ops.Registry() }
+// Registry returns this node's copy of the committed registry.
+func (n *Node) Registry() status.Registry { return n.ops.Registry() }
 
-// Changes implements admin.Node.
-func (n *Node) Changes(after uint64, most int) admin.Changes { return n.ops.Changes(after, most) }
+// Changes returns the changes of the registry after a version.
+func (n *Node) Changes(after uint64, most int) status.Changes { return n.ops.Changes(after, most) }
 
-// Moved implements admin.Node.
+// Moved returns a channel that is closed when the registry may have changed after the call.
 func (n *Node) Moved() <-chan struct{} { return n.ops.Moved() }
 
-// Done implements admin.Node.
+// Done returns a channel that is closed when the node takes no more work.
 func (n *Node) Done() <-chan struct{} { return n.ops.Done() }
 
-// Live implements admin.Node.
-func (n *Node) Live(uid uint64) (admin.Live, bool) { return n.ops.Live(uid) }
+// Live returns the counts of a queue, by uid. It returns false if this node does not serve the queue.
+func (n *Node) Live(uid uint64) (status.Live, bool) { return n.ops.Live(uid) }
 
-// Health implements admin.Node.
-func (n *Node) Health() admin.Health { return n.ops.Health() }
+// Health returns the problems that the node sees in itself.
+func (n *Node) Health() status.Health { return n.ops.Health() }
 
-// Counters implements admin.Node.
-func (n *Node) Counters() admin.Counters { return n.ops.Counters() }
+// Counters returns the node's counters since it started.
+func (n *Node) Counters() status.Counters { return n.ops.Counters() }
 
-// Local implements admin.Node.
-func (n *Node) Local() admin.Facts { return n.ops.Local() }
+// Local returns what this node knows of its groups.
+func (n *Node) Local() status.Facts { return n.ops.Local() }
 
-// Others implements admin.Node.
-func (n *Node) Others(ctx context.Context) []admin.Facts { return n.ops.Others(ctx) }
+// Others asks the other nodes for their facts. For one that does not answer before ctx ends, Why says so.
+func (n *Node) Others(ctx context.Context) []status.Facts { return n.ops.Others(ctx) }
 
-// Transfer implements admin.Node.
+// Transfer moves a group's leadership to another node. Unless stay is set, it forwards the request to the leader.
 func (n *Node) Transfer(ctx context.Context, group, to uint64, stay bool) error {
 	return n.ops.Transfer(ctx, group, to, stay)
 }

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"weida/broker/internal/nodeparts"
+	"weida/broker/internal/session"
 	"weida/internal/testhook"
 )
 
@@ -9,7 +10,7 @@ import (
 // for them.
 func init() {
 	testhook.Of = func(config any) *testhook.Settings { return &config.(*Config).test }
-	nodeparts.UseRouter = func(config any, r Router) { config.(*Config).router = r }
+	nodeparts.UseRouter = func(config any, r session.Router) { config.(*Config).router = r }
 	nodeparts.Of = func(node any) nodeparts.Parts {
 		n := node.(*Node)
 		return nodeparts.Parts{

@@ -121,6 +121,22 @@ func TestProgramsRun(t *testing.T) {
 	runPrograms(t, dir)
 }
 
+// testdata/released has the Go programs of the latest release's manual and examples. They must not be edited.
+func TestReleasedProgramsRun(t *testing.T) {
+	tier.System(t)
+	t.Parallel()
+	dir, released := t.TempDir(), shell{t: t, dir: "testdata/released"}
+	released.run("go", "build", "-buildvcs=false", "-o", dir, "./producer", "./worker", "./reader", "./hello")
+	runPrograms(t, dir)
+	released.run("go", "test", "-vet=off", "./brokertest", "./simplelog")
+
+	own := t.TempDir() // no worker takes the message there
+	startNode(t, own).MakeQueue("demo", control.QueueSpec{})
+	if out := (shell{t: t, dir: own}).run(filepath.Join(dir, "hello")); !strings.Contains(out, "hello from a program") {
+		t.Errorf("hello printed %q", out)
+	}
+}
+
 func TestProgramsAreShortAndInTheManual(t *testing.T) {
 	tier.System(t)
 	t.Parallel()

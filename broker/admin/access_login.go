@@ -10,7 +10,7 @@ import (
 
 // Login identifies a client of the AMQP listener by its name and a token or password. A failure shares the limits and
 // the audit log of a request with an unknown token. from is the client's address.
-func (p Ports) Login(ctx context.Context, keys Keys, from, name, token string) (access.Caller, error) {
+func (p Ports) Login(ctx context.Context, keys access.Keys, from, name, token string) (access.Caller, error) {
 	caller, err := loginsTo(keys).Login(ctx, from, name, token)
 	if err != nil {
 		line := auditLine{from: from, request: "AMQP login", AuditNote: httpapi.AuditNote{
@@ -28,7 +28,7 @@ func (p Ports) AuditDenial(caller access.Caller, from, method, why string) {
 }
 
 // loginsTo returns the logins that all ports share if keys has them, as a node's do. Otherwise it returns new ones.
-func loginsTo(keys Keys) *access.Logins {
+func loginsTo(keys access.Keys) *access.Logins {
 	if shared, ok := keys.(interface{ Logins() *access.Logins }); ok {
 		return shared.Logins()
 	}

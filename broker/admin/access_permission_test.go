@@ -374,7 +374,7 @@ func TestClientUsesItsOwnQueues(t *testing.T) {
 
 	var pages []string
 	for after := ""; ; {
-		page := decoded[List[Queue]](t, app.want(http.StatusOK, "GET", "/v1/queues?limit=1&after="+after, ""))
+		page := decoded[List[status.Queue]](t, app.want(http.StatusOK, "GET", "/v1/queues?limit=1&after="+after, ""))
 		pages = append(pages, page.Items[0].Metadata.Name+">"+page.Next)
 		if after = page.Next; after == "" {
 			break
@@ -384,7 +384,7 @@ func TestClientUsesItsOwnQueues(t *testing.T) {
 		t.Errorf("the pages are %s", got)
 	}
 	root := r.add("root", endpoint.RoleAdmin, access.Permissions{})
-	if n := len(decoded[List[Queue]](t, root.want(http.StatusOK, "GET", "/v1/queues", "")).Items); n != 8 {
+	if n := len(decoded[List[status.Queue]](t, root.want(http.StatusOK, "GET", "/v1/queues", "")).Items); n != 8 {
 		t.Errorf("an admin sees %d queues", n)
 	}
 }

@@ -205,15 +205,15 @@ func newSecretsNode(t *testing.T) secretsNode {
 		},
 	}}
 	n.Facts[0].Failures = []status.Failure{{UID: meta.UID, Message: why}}
-	n.Facts[0].Connectors = []ConnectorActivity{{UID: meta.UID, Reason: "MessageUnfit", Message: why}}
+	n.Facts[0].Connectors = []status.ConnectorActivity{{UID: meta.UID, Reason: "MessageUnfit", Message: why}}
 	return n
 }
 
-func (n secretsNode) Changes(after uint64, _ int) Changes {
+func (n secretsNode) Changes(after uint64, _ int) status.Changes {
 	if after > 0 {
-		return Changes{UpTo: 1}
+		return status.Changes{UpTo: 1}
 	}
-	return Changes{UpTo: 1, List: []Change{
+	return status.Changes{UpTo: 1, List: []status.Change{
 		{Version: 1, Kind: control.KindClient, Object: &n.Cluster.Registry.Clients[0]},
 		{Version: 1, Kind: control.KindConnector, Object: &n.Cluster.Registry.Connectors[0]},
 	}}
@@ -221,7 +221,7 @@ func (n secretsNode) Changes(after uint64, _ int) Changes {
 
 func TestViewerGetsNoSecrets(t *testing.T) {
 	node := newSecretsNode(t)
-	r := newAPIRig(t, func(h *handler) { h.observer.node = complete(node, &h.observer.stalls) })
+	r := newAPIRig(t, func(h *handler) { h.observer.node = node })
 	viewer := r.add("eve", access.RoleViewer, access.Permissions{})
 	root := r.add("root", endpoint.RoleAdmin, access.Permissions{})
 	// read returns a whole response, or the first event of a watch.
@@ -265,22 +265,22 @@ func TestOverviewOfAClient(t *testing.T) {
 		g.Live.DeadLetterTrouble = "trouble of " + g.Queue
 	}
 	node.counters.Connections = 7
-	r := newAPIRig(t, func(h *handler) { h.observer.node = complete(node, &h.observer.stalls) })
+	r := newAPIRig(t, func(h *handler) { h.observer.node = node })
 	app := r.add("app", endpoint.RoleClient, access.Permissions{Publish: []string{"q00037"}, Admin: []string{"q00038*"}})
 	a := app.want(http.StatusOK, "GET", "/v1/overview", "")
-	o := decoded[Overview](t, a)
+	o := decoded[status.Overview](t, a)
 	if o.QueueCount != 2 || o.Matched != 2 || o.Totals.Depth != 37%7+38%7 || o.Counts[status.Healthy] != 2 ||
 		o.ProblemCount != 2 || o.Problems[1].Why != "trouble of q00038" || len(o.Nodes) != 0 ||
 		o.Counters.Connections != 0 || o.Counters.Refusals == nil || o.Counters.FlushSeconds.Bounds == nil ||
 		strings.Count(string(a.body), "q000") != 8 {
 		t.Errorf("a client gets %s", a.body)
 	}
-	if o := decoded[Overview](t, app.want(http.StatusOK, "GET", "/v1/overview?search=q00001", "")); o.Matched != 0 {
+	if o := decoded[status.Overview](t, app.want(http.StatusOK, "GET", "/v1/overview?search=q00001", "")); o.Matched != 0 {
 		t.Errorf("a search finds %+v", o.Queues)
 	}
 	app.want(http.StatusOK, "GET", "/v1/overview/queues/q00037", "")
 	app.want(http.StatusForbidden, "GET", "/v1/overview/queues/q00001", "")
-	o = decoded[Overview](t, r.add("eve", access.RoleViewer, access.Permissions{}).do("GET", "/v1/overview", ""))
+	o = decoded[status.Overview](t, r.add("eve", access.RoleViewer, access.Permissions{}).do("GET", "/v1/overview", ""))
 	if o.QueueCount != 41 || o.ProblemCount < 40 || len(o.Nodes) != 3 || o.Counters.Connections != 7 {
 		t.Errorf("a viewer gets %+v", o)
 	}

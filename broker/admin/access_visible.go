@@ -16,7 +16,7 @@ import (
 // share their data with the registry and with samples.
 
 // visible returns the registry without the queues, exchanges and quotas that who may not see.
-func visible(who access.Principal, reg Registry) Registry {
+func visible(who access.Principal, reg status.Registry) status.Registry {
 	reg.Quotas = visibleQuotas(who, reg.Quotas)
 	if !who.SeesStatus() {
 		reg.Queues = slices.DeleteFunc(slices.Clone(reg.Queues), func(q control.Queue) bool {
@@ -30,7 +30,7 @@ func visible(who access.Principal, reg Registry) Registry {
 }
 
 // maySee reports whether a watch may show a change to who.
-func maySee(who access.Principal, c Change) bool {
+func maySee(who access.Principal, c status.Change) bool {
 	if e, ok := c.Object.(*control.Exchange); ok {
 		return httpapi.MaySeeExchange(who, e.Metadata.Name)
 	}
@@ -73,11 +73,11 @@ func redacted(who access.Principal, resource any) any {
 	switch r := resource.(type) {
 	case *control.Client:
 		return new(redactClient(*r))
-	case *Client:
-		return &Client{Client: redactClient(r.Client)}
+	case *status.Client:
+		return &status.Client{Client: redactClient(r.Client)}
 	case *control.Connector:
 		return new(redactConnector(*r))
-	case *Connector:
+	case *status.Connector:
 		out := *r
 		out.Connector = redactConnector(r.Connector)
 		if r.Activity != nil {
@@ -124,7 +124,7 @@ func redactConnector(c control.Connector) control.Connector {
 	return c
 }
 
-func redactFacts(f Facts) Facts {
+func redactFacts(f status.Facts) status.Facts {
 	f.Failures, f.Connectors = slices.Clone(f.Failures), slices.Clone(f.Connectors)
 	for i := range f.Failures {
 		f.Failures[i].Message = beforeQuote(f.Failures[i].Message)
@@ -135,7 +135,7 @@ func redactFacts(f Facts) Facts {
 	return f
 }
 
-func redactCluster(s ClusterStatus) ClusterStatus {
+func redactCluster(s status.ClusterStatus) status.ClusterStatus {
 	s.Notices = slices.Clone(s.Notices)
 	for i, n := range s.Notices {
 		if isConnector(n.Object) {
@@ -145,7 +145,7 @@ func redactCluster(s ClusterStatus) ClusterStatus {
 	return s
 }
 
-func redactOverview(o Overview) Overview {
+func redactOverview(o status.Overview) status.Overview {
 	o.Problems = slices.Clone(o.Problems)
 	for i, p := range o.Problems {
 		if isConnector(p.Object) {

@@ -47,10 +47,10 @@ func TestPageExamples(t *testing.T) {
 		t.Error(err)
 	}
 
-	q := strictly[Queue](t, queue)
+	q := strictly[status.Queue](t, queue)
 	r := newRig(t, Options{})
 	r.index = 6
-	made := decoded[Queue](t, r.want(http.StatusCreated, "POST", "/v1/queues", queueOnly(t, queue))).Metadata
+	made := decoded[status.Queue](t, r.want(http.StatusCreated, "POST", "/v1/queues", queueOnly(t, queue))).Metadata
 	r.apply(control.Command{Mutation: &control.Mutation{
 		Verb: control.Apply, Kind: control.KindConnector, Name: "c", At: 1, Connector: &control.ConnectorSpec{},
 	}})
@@ -277,7 +277,7 @@ func TestPageLimits(t *testing.T) {
 		fmt.Sprintf("| keep-alive of a watch; time for one write | every %s; %s |", span(watchBeat), span(watchWriteTimeout)),
 		fmt.Sprintf("| time for the other nodes to answer | %s, and %s for every 2,000 queues |", span(factsTimeout),
 			span(2000*factsTimePerQueue)),
-		fmt.Sprintf("| a voter's last answer | %s ago |", span(HeardMaxMS*time.Millisecond)),
+		fmt.Sprintf("| a voter's last answer | %s ago |", span(status.HeardMaxMS*time.Millisecond)),
 	} {
 		if !strings.Contains(text, row) {
 			t.Errorf("the page does not say %s", row)

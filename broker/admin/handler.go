@@ -17,7 +17,7 @@ import (
 // Options of a handler. The zero value works.
 type Options struct {
 	// Version is what GET /version answers. Default: empty.
-	Version Version
+	Version status.Version
 	// Node is the node's name, for people. Default: empty.
 	Node string
 	// Profile serves net/http/pprof under /debug/pprof. Default: no.
@@ -68,7 +68,7 @@ func newHandler(n Node, o Options) *handler {
 	o = o.withDefaults()
 	h := &handler{profile: o.Profile, origin: originCheck{log: o.Log, now: time.Now}, audit: newAuditLog(o.Log)}
 	observer := &h.observer
-	observer.node = complete(n, &observer.stalls)
+	observer.node = n
 	changes := &changeLimits{slots: make(chan struct{}, o.MutationsMax), timeout: o.MutationTime}
 	turnedAway := func() uint64 { return h.origin.count() + h.audit.denied.Load() }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"weida/broker/internal/httpapi"
+	"weida/internal/admin/status"
 )
 
 // scrapesMax limits the concurrent scrapes of each kind.
@@ -143,7 +144,7 @@ func (e emit) each(name string, values map[string]uint64) {
 	}
 }
 
-func (e emit) histogram(name string, h Histogram, labels ...string) {
+func (e emit) histogram(name string, h status.Histogram, labels ...string) {
 	f := e.family(name)
 	if len(h.Counts) != len(h.Bounds) {
 		e.to <- prometheus.NewInvalidMetric(f.desc, fmt.Errorf("admin: %s: %d bounds, %d counts", name, len(h.Bounds),

@@ -9,7 +9,7 @@ import (
 const noticedQueuesMax = 20
 
 // noticeReasons returns each reason of a queue's notices once.
-func noticeReasons(l *Live) (reasons []string) {
+func noticeReasons(l *status.Live) (reasons []string) {
 	for _, n := range status.NoticesOf(l) {
 		reasons = lists.AppendNew(reasons, n.Reason)
 	}
@@ -17,7 +17,7 @@ func noticeReasons(l *Live) (reasons []string) {
 }
 
 // emitFirstNotices emits the notices of a queue, unless the scrape has enough of their reasons. sent counts those.
-func emitFirstNotices(e emit, sent map[string]int, l *Live) {
+func emitFirstNotices(e emit, sent map[string]int, l *status.Live) {
 	for _, reason := range noticeReasons(l) {
 		if sent[reason] < noticedQueuesMax {
 			sent[reason]++

@@ -14,7 +14,7 @@ type flows struct {
 	streamed, missed                                              uint64
 }
 
-func flowsOf(l Live) flows {
+func flowsOf(l status.Live) flows {
 	var missed uint64
 	if l.History != nil {
 		missed = l.History.Missed
@@ -38,12 +38,12 @@ type tally struct {
 }
 
 // add reads all queues and returns the current sums. It calls visit for each queue that the node serves.
-func (t *tally) add(n Node, reg *Registry, visit func(Live)) (Sums, flows) {
+func (t *tally) add(n Node, reg *status.Registry, visit func(status.Live)) (status.Sums, flows) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.since = cmp.Or(t.since, reg.Version)
 	last := make(map[uint64]flows, len(t.last))
-	s := status.SumQueues(reg.Queues, func(uid uint64) (Live, bool) {
+	s := status.SumQueues(reg.Queues, func(uid uint64) (status.Live, bool) {
 		before, seen := t.last[uid]
 		l, ok := n.Live(uid)
 		if !ok {

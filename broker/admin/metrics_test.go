@@ -50,7 +50,7 @@ func ours(text []byte) string {
 // filled returns a node with every counter set.
 func filled(t *testing.T) *rig {
 	r := newRig(t, Options{
-		Node: "n1", Version: Version{Version: "v0.1.0", Commit: "4f1c9ab", Go: "go1.26", StoreFormat: 1},
+		Node: "n1", Version: status.Version{Version: "v0.1.0", Commit: "4f1c9ab", Go: "go1.26", StoreFormat: 1},
 	})
 	for _, name := range []string{"orders", `odd "name"\`, "gone soon"} {
 		r.apply(control.Command{Mutation: &control.Mutation{
@@ -66,7 +66,7 @@ func filled(t *testing.T) *rig {
 	}
 	r.before = nil
 	r.refused(http.StatusForbidden, "E5009", "GET", "/", "", "Host", "attacker.example")
-	r.live = map[uint64]Live{
+	r.live = map[uint64]status.Live{
 		5: {
 			Leader: "n1", Term: 2, In: 100, Ready: 40, Unsettled: 10, Accepted: 30, Rejected: 5, Purged: 15, Released: 3,
 			Bytes: 12800, DiskBytes: 65536, Subscriptions: 2, Consumers: 1, Producers: 4,
@@ -78,13 +78,13 @@ func filled(t *testing.T) *rig {
 			OldestReadyAgeSeconds: 4.5,
 		},
 	}
-	r.health = Health{Ready: []Problem{{
+	r.health = status.Health{Ready: []status.Problem{{
 		Object: "queue orders", What: "Its log is read only.", Effect: "Nothing is lost.", Remedy: "Repair the disk.",
 	}}}
-	r.counters = Counters{
+	r.counters = status.Counters{
 		Connections: 3, ConnectionsTotal: 17, Refusals: map[string]uint64{"too_large": 2, "queue_full": 1},
 		Published: map[string]uint64{"stored:flushed": 90, "accepted": 10},
-		Latency: map[string]Histogram{"stored:flushed": {
+		Latency: map[string]status.Histogram{"stored:flushed": {
 			Bounds: []float64{0.001, 0.0015, 0.002}, Counts: []uint64{60, 80, 89}, Count: 90, Sum: 0.1,
 		}},
 		Routed:        map[string]uint64{"ok": 7, "partial": 1},
@@ -95,11 +95,11 @@ func filled(t *testing.T) *rig {
 			Connections: 3, Channels: 5, Consumers: 4, Unacked: 17, Opened: 11, Refused: 2, Failed: 1, ChannelErrors: 6,
 			UnconfirmedRefused: 8, UnroutableDropped: 9,
 		},
-		Kafka:   KafkaCounters{Connections: 2, ConnectionsTotal: 6, Answered: 31, Refused: 4},
-		Disk:    Disk{State: "ok", FreeBytes: 7 << 30, TotalBytes: 9 << 30, ReserveBytes: 64 << 20},
+		Kafka:   status.KafkaCounters{Connections: 2, ConnectionsTotal: 6, Answered: 31, Refused: 4},
+		Disk:    status.Disk{State: "ok", FreeBytes: 7 << 30, TotalBytes: 9 << 30, ReserveBytes: 64 << 20},
 		Damaged: map[string]uint64{"Corrupt": 2, "Poisoned": 1}, SetAside: 3, LyingAside: 4,
-		FlushSeconds: Histogram{Bounds: []float64{0.001, 0.01, 0.1}, Counts: []uint64{2, 7, 8}, Count: 9, Sum: 0.512},
-		Links: []LinkCounters{
+		FlushSeconds: status.Histogram{Bounds: []float64{0.001, 0.01, 0.1}, Counts: []uint64{2, 7, 8}, Count: 9, Sum: 0.512},
+		Links: []status.LinkCounters{
 			{
 				Peer: 2, Up: true, RoundTrip: 0.0005, RaftBytes: 4096, PayloadBytes: 1 << 20, Sent: 12, Received: 13,
 				UnderWay: 3, Saturated: 1, Gaps: 2, Dropped: map[string]uint64{"down": 5}, Dials: 1,
@@ -152,7 +152,7 @@ func TestSumsAreOfOneSize(t *testing.T) {
 			uid := r.apply(control.Command{Mutation: &control.Mutation{
 				Verb: control.Create, Kind: control.KindQueue, Name: fmt.Sprint("q", i), Queue: new(control.QueueSpec), At: 1,
 			}}).Queue.Metadata.UID
-			r.live[uid] = Live{Leader: "n1", Ready: 1, In: 1}
+			r.live[uid] = status.Live{Leader: "n1", Ready: 1, In: 1}
 		}
 		text := ours(r.want(http.StatusOK, "GET", "/metrics", "").body)
 		if want := fmt.Sprintf("\nweida_queues_messages{state=\"ready\"} %d\n", queues); !strings.Contains(text, want) {
@@ -172,7 +172,7 @@ func TestSumsAreOfOneSize(t *testing.T) {
 // node starts again with queues that counted before.
 func TestFlowsNeverFall(t *testing.T) {
 	r := newRig(t, Options{})
-	makeQueue := func(name string, l Live) uint64 {
+	makeQueue := func(name string, l status.Live) uint64 {
 		uid := r.apply(control.Command{Mutation: &control.Mutation{
 			Verb: control.Create, Kind: control.KindQueue, Name: name, Queue: new(control.QueueSpec), At: 1,
 		}}).Queue.Metadata.UID
@@ -183,25 +183,25 @@ func TestFlowsNeverFall(t *testing.T) {
 	look := func(want flows) {
 		t.Helper()
 		reg := r.Registry()
-		if _, got := now.add(r, &reg, func(Live) {}); got != want {
+		if _, got := now.add(r, &reg, func(status.Live) {}); got != want {
 			t.Errorf("counted %+v, want %+v", got, want)
 		}
 	}
-	old := makeQueue("old", Live{In: 1000, Accepted: 900})
-	later := makeQueue("later", Live{})
+	old := makeQueue("old", status.Live{In: 1000, Accepted: 900})
+	later := makeQueue("later", status.Live{})
 	delete(r.live, later) // it opens after the first look
 	look(flows{})
-	r.live[old] = Live{In: 1003, Accepted: 901}
-	r.live[later] = Live{In: 500, Purged: 500}
+	r.live[old] = status.Live{In: 1003, Accepted: 901}
+	r.live[later] = status.Live{In: 500, Purged: 500}
 	look(flows{in: 3, accepted: 1})
-	fresh := makeQueue("fresh", Live{In: 20, Rejected: 6, Released: 2})
+	fresh := makeQueue("fresh", status.Live{In: 20, Rejected: 6, Released: 2})
 	look(flows{in: 23, accepted: 1, rejected: 6, released: 2})
 
 	delete(r.live, old)
 	look(flows{in: 23, accepted: 1, rejected: 6, released: 2})
-	r.live[old] = Live{In: 1010, Accepted: 901}
+	r.live[old] = status.Live{In: 1010, Accepted: 901}
 	look(flows{in: 30, accepted: 1, rejected: 6, released: 2})
-	r.live[old] = Live{In: 1008, Accepted: 901} // it lost its tail
+	r.live[old] = status.Live{In: 1008, Accepted: 901} // it lost its tail
 	look(flows{in: 30, accepted: 1, rejected: 6, released: 2})
 
 	r.apply(control.Command{Mutation: &control.Mutation{
@@ -217,7 +217,7 @@ func TestFlowsNeverFall(t *testing.T) {
 // A queue whose metrics fail does not hide the others.
 func TestScrapeGoesOnBesideTrouble(t *testing.T) {
 	r := filled(t)
-	r.counters.FlushSeconds = Histogram{Bounds: []float64{1, 2}, Counts: []uint64{1}} // shorter than its bounds
+	r.counters.FlushSeconds = status.Histogram{Bounds: []float64{1, 2}, Counts: []uint64{1}} // shorter than its bounds
 	if a := r.want(http.StatusOK, "GET", "/metrics", ""); !strings.Contains(string(a.body), "\nweida_queues_served 2\n") {
 		t.Errorf("%s", ours(a.body))
 	}
@@ -233,8 +233,8 @@ func TestScrapeGoesOnBesideTrouble(t *testing.T) {
 // oddNode reports a name that the registry would refuse.
 type oddNode struct{ *rig }
 
-func (n *oddNode) Registry() Registry {
-	return Registry{Queues: []control.Queue{{
+func (n *oddNode) Registry() status.Registry {
+	return status.Registry{Queues: []control.Queue{{
 		Metadata: control.Metadata{Name: "a\xff", UID: 1}, Status: control.Status{Phase: control.Ready},
 	}}}
 }
@@ -305,7 +305,7 @@ func BenchmarkScrape(b *testing.B) {
 				uid := r.apply(control.Command{Mutation: &control.Mutation{
 					Verb: control.Create, Kind: control.KindQueue, Name: fmt.Sprint("q", i), Queue: new(control.QueueSpec), At: 1,
 				}}).Queue.Metadata.UID
-				r.live[uid] = Live{Leader: "n1", Ready: 1, In: 1}
+				r.live[uid] = status.Live{Leader: "n1", Ready: 1, In: 1}
 			}
 			b.ReportAllocs()
 			for b.Loop() {

@@ -28,7 +28,7 @@ func sumsOf(o *observer, changes *changeLimits, turnedAway func() uint64, option
 		}
 		emitQuotas(e, reg.Quotas)
 		noticed := make(map[string]int)
-		sums, flows := t.add(o.node, &reg, func(l Live) { emitFirstNotices(e, noticed, &l) })
+		sums, flows := t.add(o.node, &reg, func(l status.Live) { emitFirstNotices(e, noticed, &l) })
 		emitSums(e, sums, flows)
 		emitWaitingDeadLetters(e, o.node, reg.Queues, sums.DeadLetterTroubled)
 		emitPhases(e, "weida_connectors", status.SumConnectors(reg.Connectors))
@@ -42,7 +42,7 @@ func sumsOf(o *observer, changes *changeLimits, turnedAway func() uint64, option
 	}
 }
 
-func emitCounters(e emit, c Counters) {
+func emitCounters(e emit, c status.Counters) {
 	e.put("weida_connections_open", float64(c.Connections))
 	e.count("weida_connections_total", c.ConnectionsTotal)
 	e.put("weida_https_certificate_not_after_timestamp_seconds", float64(c.Certificate.NotAfter))
@@ -121,9 +121,9 @@ func emitIssuers(e emit, issuers []status.IssuerCounters) {
 }
 
 // emitLatency sends every second bound of each level, which halves the number of series.
-func emitLatency(e emit, levels map[string]Histogram) {
+func emitLatency(e emit, levels map[string]status.Histogram) {
 	for level, h := range levels {
-		coarse := Histogram{Count: h.Count, Sum: h.Sum}
+		coarse := status.Histogram{Count: h.Count, Sum: h.Sum}
 		for i := 0; i < min(len(h.Bounds), len(h.Counts)); i += 2 {
 			coarse.Bounds, coarse.Counts = append(coarse.Bounds, h.Bounds[i]), append(coarse.Counts, h.Counts[i])
 		}
@@ -131,7 +131,7 @@ func emitLatency(e emit, levels map[string]Histogram) {
 	}
 }
 
-func emitLink(e emit, l *LinkCounters) {
+func emitLink(e emit, l *status.LinkCounters) {
 	peer := strconv.FormatUint(l.Peer, 10)
 	e.flag("weida_peer_up", l.Up, peer)
 	e.put("weida_peer_round_trip_seconds", l.RoundTrip, peer)
@@ -162,13 +162,13 @@ func emitWaitingDeadLetters(e emit, n Node, queues []control.Queue, troubled int
 	}
 }
 
-func emitPhases(e emit, name string, s Sums) {
+func emitPhases(e emit, name string, s status.Sums) {
 	for phase, n := range s.Phases {
 		e.put(name, float64(n), string(phase))
 	}
 }
 
-func emitSums(e emit, s Sums, f flows) {
+func emitSums(e emit, s status.Sums, f flows) {
 	emitPhases(e, "weida_queues", s)
 	e.put("weida_queues_served", float64(s.Served))
 	e.put("weida_queues_troubled", float64(s.Troubled))
@@ -201,7 +201,7 @@ func emitSums(e emit, s Sums, f flows) {
 }
 
 // emitConnectors emits the metrics of the connectors that a node runs.
-func emitConnectors(e emit, list []ConnectorActivity) {
+func emitConnectors(e emit, list []status.ConnectorActivity) {
 	var failing uint64
 	for i := range list {
 		a := &list[i]
@@ -219,7 +219,7 @@ func emitConnectors(e emit, list []ConnectorActivity) {
 }
 
 // eachOf emits the metrics of each queue.
-func eachOf(n fullNode) func(emit) {
+func eachOf(n Node) func(emit) {
 	return func(e emit) {
 		reg := n.Registry()
 		for i := range reg.Queues {
@@ -240,7 +240,7 @@ func eachOf(n fullNode) func(emit) {
 }
 
 // emitDelays emits the metrics of the queue of a delayed exchange.
-func emitDelays(e emit, n fullNode, q *control.Queue) {
+func emitDelays(e emit, n Node, q *control.Queue) {
 	if l, ok := n.Live(q.Metadata.UID); ok {
 		name := q.Spec.Delivery.DeadLetterExchange
 		e.count("weida_exchange_messages", l.Delayed, name, "delayed")
@@ -249,7 +249,7 @@ func emitDelays(e emit, n fullNode, q *control.Queue) {
 	}
 }
 
-func emitQueue(e emit, q *control.Queue, l Live) {
+func emitQueue(e emit, q *control.Queue, l status.Live) {
 	name := q.Metadata.Name
 	e.flag("weida_queue_troubled", status.TakesNoMessages(&l), name)
 	e.count("weida_queue_messages", l.Ready, name, "ready")
@@ -317,7 +317,7 @@ func emitHistory(e emit, q *control.Queue, h *status.History, readers []status.R
 	}
 }
 
-func emitDelivery(e emit, name string, l Live) {
+func emitDelivery(e emit, name string, l status.Live) {
 	e.flag("weida_queue_dead_letter_troubled", l.DeadLetterTrouble != "", name)
 	e.count("weida_queue_messages", l.Delayed, name, "delayed")
 	e.count("weida_queue_messages", l.Dead, name, "dead")

@@ -19,23 +19,23 @@ const factsTimePerQueue = 500 * time.Microsecond
 // observer reads the state of the node and its cluster. All routes share one, because stalls show only over several
 // requests.
 type observer struct {
-	node   fullNode
+	node   Node
 	stalls status.Stalls
 }
 
 // local returns a cluster with only this node's facts.
-func (o *observer) local() *Cluster {
+func (o *observer) local() *status.Cluster {
 	facts := o.node.Local()
 	o.stalls.Note(&facts)
-	return &Cluster{Now: facts.At - facts.ClockOffsetMS, Registry: o.node.Registry(), Facts: []Facts{facts}}
+	return &status.Cluster{Now: facts.At - facts.ClockOffsetMS, Registry: o.node.Registry(), Facts: []status.Facts{facts}}
 }
 
 // cluster returns a cluster with the facts of all nodes.
-func (o *observer) cluster(ctx context.Context) *Cluster {
+func (o *observer) cluster(ctx context.Context) *status.Cluster {
 	return o.addOthers(ctx, o.local())
 }
 
-func (o *observer) addOthers(ctx context.Context, k *Cluster) *Cluster {
+func (o *observer) addOthers(ctx context.Context, k *status.Cluster) *status.Cluster {
 	ctx, cancel := context.WithTimeout(ctx, factsTimeout+time.Duration(len(k.Registry.Queues))*factsTimePerQueue)
 	defer cancel()
 	k.Facts = append(k.Facts, o.node.Others(ctx)...)
@@ -47,7 +47,7 @@ func (o *observer) addOthers(ctx context.Context, k *Cluster) *Cluster {
 
 // withoutEnded returns a copy of a list without the temporary queues whose deletion has begun since it was read. Their
 // nodes may have reported them as gone already.
-func withoutEnded(list []control.Queue, now *Registry) []control.Queue {
+func withoutEnded(list []control.Queue, now *status.Registry) []control.Queue {
 	return slices.DeleteFunc(slices.Clone(list), func(q control.Queue) bool {
 		if q.Spec.Lifetime == (control.Lifetime{}) || q.Metadata.DeletionTimestamp != 0 {
 			return false
@@ -58,7 +58,7 @@ func withoutEnded(list []control.Queue, now *Registry) []control.Queue {
 }
 
 // groupFacts returns the facts of all nodes, this one first. They cover at least one group.
-func (o *observer) groupFacts(ctx context.Context, group uint64) []Facts {
+func (o *observer) groupFacts(ctx context.Context, group uint64) []status.Facts {
 	ctx, cancel := context.WithTimeout(ctx, factsTimeout)
 	defer cancel()
 	list := o.node.GroupFacts(ctx, group)
@@ -67,14 +67,14 @@ func (o *observer) groupFacts(ctx context.Context, group uint64) []Facts {
 }
 
 // health returns the node's own problems, and its stalled groups.
-func (o *observer) health() Health {
+func (o *observer) health() status.Health {
 	health, local := o.node.Health(), o.node.Local()
 	o.stalls.Note(&local)
 	return status.WithStalls(health, local.Groups)
 }
 
 // presenter collects the nodes' facts for a response with the resources of reg.
-func (o *observer) presenter(ctx context.Context, reg Registry) *status.Presenter {
+func (o *observer) presenter(ctx context.Context, reg status.Registry) *status.Presenter {
 	if len(reg.Nodes) < 2 {
 		return o.localPresenter().WithSingleNode(o.local)
 	}
@@ -84,7 +84,7 @@ func (o *observer) presenter(ctx context.Context, reg Registry) *status.Presente
 }
 
 // queuePresenter is presenter for the queue reg.Queues[i]. It asks the nodes about no other queue.
-func (o *observer) queuePresenter(ctx context.Context, reg Registry, i int) *status.Presenter {
+func (o *observer) queuePresenter(ctx context.Context, reg status.Registry, i int) *status.Presenter {
 	if len(reg.Nodes) < 2 {
 		return o.localPresenter()
 	}
@@ -92,10 +92,10 @@ func (o *observer) queuePresenter(ctx context.Context, reg Registry, i int) *sta
 }
 
 // clusterOfQueue returns a cluster that has only the queue reg.Queues[i], with the facts of all nodes.
-func (o *observer) clusterOfQueue(ctx context.Context, reg Registry, i int) *Cluster {
+func (o *observer) clusterOfQueue(ctx context.Context, reg status.Registry, i int) *status.Cluster {
 	reg.Queues = reg.Queues[i : i+1]
 	facts := o.groupFacts(ctx, reg.Queues[0].Metadata.UID)
-	return &Cluster{Now: facts[0].At - facts[0].ClockOffsetMS, Registry: reg, Facts: facts}
+	return &status.Cluster{Now: facts[0].At - facts[0].ClockOffsetMS, Registry: reg, Facts: facts}
 }
 
 // localPresenter asks no node, so that a mutation's response does not wait.
@@ -112,7 +112,7 @@ func (o *observer) uidOfQueue(c *httpapi.Call, name string) (uint64, error) {
 	return uidOf(&reg, name)
 }
 
-func uidOf(reg *Registry, queue string) (uint64, error) {
+func uidOf(reg *status.Registry, queue string) (uint64, error) {
 	if i, found := queues.find(reg, queue); found {
 		return reg.Queues[i].Metadata.UID, nil
 	}

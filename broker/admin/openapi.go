@@ -220,15 +220,19 @@ var enums = map[reflect.Type][]any{
 	},
 	reflect.TypeFor[control.Phase]():      {control.Pending, control.Ready, control.Degraded, control.Deleting},
 	reflect.TypeFor[control.Durability](): {control.Flushed, control.Written},
-	reflect.TypeFor[GroupHealth]():        {Healthy, Changing, Degraded, Unknown, Unavailable},
-	reflect.TypeFor[Role]():               {RoleFollower, RoleCandidate, RoleLeader, RoleOwner, RoleLearner},
+	reflect.TypeFor[status.GroupHealth](): {
+		status.Healthy, status.Changing, status.Degraded, status.Unknown, status.Unavailable,
+	},
+	reflect.TypeFor[status.Role](): {
+		status.RoleFollower, status.RoleCandidate, status.RoleLeader, status.RoleOwner, status.RoleLearner,
+	},
 	reflect.TypeFor[control.Compression](): {
 		control.CompressionNone, control.CompressionS2, control.CompressionZstd,
 	},
 	reflect.TypeFor[control.NodeState](): {
 		control.NodeJoining, control.NodeMember, control.NodeDraining, control.NodeRemoving,
 	},
-	reflect.TypeFor[EventType](): {Added, Modified, Deleted, Progress, Ended},
+	reflect.TypeFor[status.EventType](): {status.Added, status.Modified, status.Deleted, status.Progress, status.Ended},
 }
 
 // of is the schema of a type; structs are named and referred to.
@@ -377,6 +381,6 @@ var schemaNames = map[reflect.Type]string{
 	reflect.TypeFor[httpmsg.Holder]():            "MessageHolder",
 	reflect.TypeFor[status.Refusal]():            "ErrorBody",
 	reflect.TypeFor[status.AcknowledgedLosses](): "acknowledgedLosses",
-	reflect.TypeFor[Member]():                    "Node",
+	reflect.TypeFor[status.Member]():             "Node",
 	reflect.TypeFor[requestMeta]():               "RequestMetadata",
 }

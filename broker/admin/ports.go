@@ -15,6 +15,7 @@ import (
 	"weida/broker/internal/httpapi"
 	"weida/broker/internal/httpmsg"
 	"weida/broker/wire"
+	"weida/internal/admin/status"
 	"weida/internal/host/wait"
 )
 
@@ -29,7 +30,7 @@ func NewPorts(n Node, o Options) Ports { return Ports{newHandler(n, o)} }
 func (p Ports) Loopback() http.Handler { return p.h }
 
 // API returns the handler of the admin API over TLS. It looks up the caller's key for each request.
-func (p Ports) API(keys Keys) http.Handler {
+func (p Ports) API(keys access.Keys) http.Handler {
 	h, logins := p.h, loginsTo(keys)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		h.serve(w, r, func(w *response, c *httpapi.Call) (err error) {
@@ -155,7 +156,7 @@ func send(w http.ResponseWriter, req *http.Request, no *httpapi.Refusal) {
 }
 
 // Survey asks all nodes, as a quorum request with relay=1 does.
-func (p Ports) Survey(ctx context.Context) Survey {
+func (p Ports) Survey(ctx context.Context) status.Survey {
 	s := p.h.observer.cluster(ctx).Survey()
 	for i := range s.Groups {
 		p.h.quorum.replicaTimes.Keep(&s.Groups[i].Quorum)

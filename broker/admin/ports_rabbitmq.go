@@ -12,7 +12,7 @@ import (
 
 // WithRabbitMQAPI returns a handler for the https or the loopback port. It passes the requests below /api/ to api,
 // which is nil if the node does not serve them, and all others to next.
-func (p Ports) WithRabbitMQAPI(api *rabbitapi.Server, keys Keys, next http.Handler) http.Handler {
+func (p Ports) WithRabbitMQAPI(api *rabbitapi.Server, keys access.Keys, next http.Handler) http.Handler {
 	h, logins := p.h, loginsTo(keys)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !strings.HasPrefix(r.URL.EscapedPath(), rabbitapi.Prefix) {

@@ -10,12 +10,14 @@ import (
 	"sync"
 	"testing"
 
+	"weida/broker/admin/admintest"
 	"weida/broker/control"
 	"weida/internal/admin/status"
 )
 
 // rig is a handler over a fake node that has only a real registry.
 type rig struct {
+	admintest.IdleNode
 	t *testing.T
 	h http.Handler
 
@@ -23,16 +25,16 @@ type rig struct {
 	state    *control.State
 	index    uint64
 	asked    []control.Mutation
-	live     map[uint64]Live
-	health   Health
-	counters Counters
+	live     map[uint64]status.Live
+	health   status.Health
+	counters status.Counters
 	nodes    []control.Node
-	history  []Change
+	history  []status.Change
 	from     uint64 // the oldest version that a watch may begin after
 	moved    chan struct{}
 	done     chan struct{}
-	local    Facts
-	others   []Facts
+	local    status.Facts
+	others   []status.Facts
 	node     func(control.Mutation) control.Result // what becomes of a change of a node
 	transfer func(group, to uint64) error
 	before   func(context.Context) error // in place of proposing, if it returns an error
@@ -41,7 +43,7 @@ type rig struct {
 
 func newRig(t *testing.T, o Options) *rig {
 	r := &rig{
-		t: t, state: control.NewState(), index: 4, live: make(map[uint64]Live), moved: make(chan struct{}),
+		t: t, state: control.NewState(), index: 4, live: make(map[uint64]status.Live), moved: make(chan struct{}),
 		done: make(chan struct{}),
 	}
 	r.h = NewHandler(r, o)
@@ -78,14 +80,14 @@ func (r *rig) apply(c control.Command) control.Result {
 	_, before := was.QueueOf(r.uidOf(c))
 	res := r.state.Apply(r.index, c)
 	if res.Err == nil && res.Changed && res.Queue != nil {
-		typ := Modified
+		typ := status.Modified
 		switch {
 		case c.Remove != nil:
-			typ = Deleted
+			typ = status.Deleted
 		case !before:
-			typ = Added
+			typ = status.Added
 		}
-		r.history = append(r.history, Change{Version: r.index, Type: typ, Kind: control.KindQueue, Object: res.Queue})
+		r.history = append(r.history, status.Change{Version: r.index, Type: typ, Kind: control.KindQueue, Object: res.Queue})
 	}
 	close(r.moved)
 	r.moved = make(chan struct{})
@@ -121,10 +123,10 @@ func (r *rig) Try(m control.Mutation) control.Result {
 	return s.Apply(r.index+1, control.Command{Mutation: &m})
 }
 
-func (r *rig) Changes(after uint64, most int) Changes {
+func (r *rig) Changes(after uint64, most int) status.Changes {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	p := Changes{UpTo: r.index, Gone: after < r.from}
+	p := status.Changes{UpTo: r.index, Gone: after < r.from}
 	for _, c := range r.history {
 		if c.Version <= after || p.Gone {
 			continue
@@ -144,31 +146,50 @@ func (r *rig) Moved() <-chan struct{} {
 	return r.moved
 }
 
-func (r *rig) Done() <-chan struct{}          { return r.done }
-func (r *rig) Local() Facts                   { return r.local }
-func (r *rig) Others(context.Context) []Facts { return r.others }
+func (r *rig) Done() <-chan struct{}                 { return r.done }
+func (r *rig) Local() status.Facts                   { return r.local }
+func (r *rig) Others(context.Context) []status.Facts { return r.others }
 
 func (r *rig) Transfer(_ context.Context, group, to uint64, _ bool) error {
 	return r.transfer(group, to)
 }
 
-func (r *rig) Registry() Registry {
+func (r *rig) Registry() status.Registry {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return Registry{
+	return status.Registry{
 		Version: r.state.Version(), Nodes: r.nodes, Queues: r.state.Queues(), Connectors: r.state.Connectors(),
+		Exchanges: r.state.Exchanges(),
 	}
 }
 
-func (r *rig) Live(uid uint64) (Live, bool) {
+func (r *rig) Nodes() []control.Node { return r.Registry().Nodes }
+
+func (r *rig) GroupFacts(context.Context, uint64) []status.Facts {
+	return append([]status.Facts{r.local}, r.others...)
+}
+
+func (r *rig) ReadState(f func(*control.State)) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	f(r.state)
+}
+
+func (r *rig) Bind(_ context.Context, c control.Bind, _ bool) (control.Result, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.apply(control.Command{Bind: &c}), nil
+}
+
+func (r *rig) Live(uid uint64) (status.Live, bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	l, ok := r.live[uid]
 	return l, ok
 }
 
-func (r *rig) Health() Health     { return r.health }
-func (r *rig) Counters() Counters { return r.counters }
+func (r *rig) Health() status.Health     { return r.health }
+func (r *rig) Counters() status.Counters { return r.counters }
 
 // version is the index of the last entry: a refused mutation has one too.
 func (r *rig) version() uint64 {

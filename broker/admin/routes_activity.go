@@ -52,8 +52,3 @@ func (s *overviewRoutes) askActivity(c *httpapi.Call, q status.ActivityQuery) st
 	defer cancel()
 	return s.node.Activity(ctx, q)
 }
-
-// Activity has no points, because only the broker's own node records them.
-func (partialNode) Activity(context.Context, status.ActivityQuery) status.Activity {
-	return status.Activity{Points: []status.ActivityPoint{}, Incomplete: []string{}}
-}

@@ -46,7 +46,7 @@ func (s amqpRoutes) consumers(c *httpapi.Call) (status.AMQPConsumerList, error) 
 
 // amqpPage completes a query from the request, asks all nodes, and merges their items into one page.
 func amqpPage[T interface{ Cursor() string }](
-	c *httpapi.Call, node fullNode, q status.AMQPQuery, itemsOf func(status.AMQPAnswer) []T,
+	c *httpapi.Call, node Node, q status.AMQPQuery, itemsOf func(status.AMQPAnswer) []T,
 ) (list status.AMQPList[T], err error) {
 	if q.After, err = hex.DecodeString(c.Query["after"]); err != nil {
 		return list, httpapi.Bad("after is the next of the previous page, not %q", status.Clip(c.Query["after"]))

@@ -157,7 +157,7 @@ func refusedBind(e *control.Error) *httpapi.Refusal {
 // withResource calls f with the registry's state and the uid of the queue or exchange in the path. The node catches up
 // before it reports an unknown name.
 func (s *resourceRoutes) withResource(c *httpapi.Call, k *kind, f func(state *control.State, uid uint64)) error {
-	if k.Kind == control.KindQueue { // the state of a partialNode lacks its queues
+	if k.Kind == control.KindQueue {
 		uid, err := s.queueUID(c)
 		if err == nil {
 			s.node.ReadState(func(state *control.State) { f(state, uid) })

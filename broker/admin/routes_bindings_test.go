@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"context"
 	"fmt"
 	"net/http"
 	"strings"
@@ -13,35 +12,10 @@ import (
 	"weida/internal/admin/status"
 )
 
-// bindingNode gives a rig's node the operations on bindings.
-type bindingNode struct {
-	fullNode
-	r *rig
-}
-
-func (n bindingNode) ReadState(f func(*control.State)) {
-	n.r.mu.Lock()
-	defer n.r.mu.Unlock()
-	f(n.r.state)
-}
-
-func (n bindingNode) Registry() Registry {
-	reg := n.fullNode.Registry()
-	n.ReadState(func(s *control.State) { reg.Exchanges = s.Exchanges() })
-	return reg
-}
-
-func (n bindingNode) Bind(_ context.Context, c control.Bind, _ bool) (res control.Result, _ error) {
-	n.ReadState(func(*control.State) { res = n.r.apply(control.Command{Bind: &c}) })
-	return res, nil
-}
-
 // newBindingRig returns a rig with the fanout exchanges events and secret, and the queues mine and secret. Its client
 // app may bind mine to events.
 func newBindingRig(t *testing.T) (r *apiRig, app *user) {
-	r = newAPIRig(t, func(h *handler) {
-		h.observer.node = bindingNode{h.observer.node, h.observer.node.(partialNode).Node.(*rig)}
-	})
+	r = newAPIRig(t, nil)
 	r.apply(control.Command{Raise: &control.Raise{To: control.MaintenanceVersion}})
 	for _, name := range []string{"events", "secret"} {
 		r.want(http.StatusCreated, "PUT", "/v1/exchanges/"+name, `{"spec":{"type":"fanout"}}`)
@@ -95,8 +69,7 @@ func TestBindNeedsBothEnds(t *testing.T) {
 	}
 }
 
-// The console asks for the bindings of each queue that it shows, also on a Node of another module.
-func TestQueueBindingsOfPartialNode(t *testing.T) {
+func TestQueueWithoutBindings(t *testing.T) {
 	r := newRig(t, Options{})
 	r.want(http.StatusCreated, "PUT", "/v1/queues/q", `{"spec":{}}`)
 	list := decoded[status.BindingList](t, r.want(http.StatusOK, "GET", "/v1/queues/q/bindings", ""))

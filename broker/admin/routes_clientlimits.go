@@ -2,7 +2,6 @@ package admin
 
 import (
 	"cmp"
-	"context"
 	"slices"
 
 	"weida/broker/control"
@@ -65,14 +64,6 @@ func (s clientLimitRoutes) limitedClients(only string) map[string]control.Client
 	})
 	return limited
 }
-
-// ClientUses has no items, because only the broker's own node enforces limits.
-func (partialNode) ClientUses(context.Context, string) status.ClientUseList {
-	return status.ClientUseList{}
-}
-
-// OwnClientUses returns nil for the same reason.
-func (partialNode) OwnClientUses() []status.ClientUse { return nil }
 
 func emitClientUses(e emit, uses []status.ClientUse) {
 	for i := range uses {

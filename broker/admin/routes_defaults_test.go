@@ -8,19 +8,18 @@ import (
 	"weida/broker/control"
 	"weida/broker/endpoint"
 	"weida/broker/internal/access"
+	"weida/internal/admin/status"
 )
 
 func TestQueueAdminKeepsARouteFromDefaults(t *testing.T) {
-	r := newAPIRig(t, func(h *handler) {
-		h.observer.node = bindingNode{h.observer.node, h.observer.node.(partialNode).Node.(*rig)}
-	})
+	r := newAPIRig(t, nil)
 	r.apply(control.Command{Raise: &control.Raise{To: control.MaxClusterVersion}})
 	app := r.add("app", endpoint.RoleClient, access.Permissions{Admin: []string{"a*"}})
 	r.want(http.StatusCreated, "PUT", "/v1/queuedefaults/d",
 		`{"spec":{"match":"a*","queue":{"delivery":{"maxAttempts":20,"deadLetterQueue":"failed"}}}}`)
 	app.want(http.StatusCreated, "POST", "/v1/queues?defaults=1", `{"metadata":{"name":"a"},"spec":{}}`)
 	const changed = `{"spec":{"delivery":{"maxAttempts":5,"deadLetterQueue":"failed"}}}`
-	q := decoded[Queue](t, app.want(http.StatusOK, "PUT", "/v1/queues/a", changed))
+	q := decoded[status.Queue](t, app.want(http.StatusOK, "PUT", "/v1/queues/a", changed))
 	if q.Spec.Delivery.MaxAttempts != 5 || q.Status.SetBy != "" {
 		t.Errorf("the queue is %+v", q)
 	}

@@ -26,7 +26,7 @@ func withoutDelayQueues(list []control.Queue) []control.Queue {
 
 // withDelayQueues makes the kind of exchanges show the state of their queues, and returns it.
 func withDelayQueues(k *kind) *kind {
-	k.view = func(p *status.Presenter, r *Registry, i int) any {
+	k.view = func(p *status.Presenter, r *status.Registry, i int) any {
 		e := &r.Exchanges[i]
 		if at, found := queues.find(r, routing.DelayQueue(e.Metadata.Name)); found && r.Queues[at].Spec.Delays {
 			return p.Exchange(e, &r.Queues[at])
@@ -37,7 +37,9 @@ func withDelayQueues(k *kind) *kind {
 }
 
 // exchangePresenter is presenter for some exchanges. It asks other nodes only if one of those has a queue.
-func (o *observer) exchangePresenter(ctx context.Context, reg Registry, list []control.Exchange) *status.Presenter {
+func (o *observer) exchangePresenter(
+	ctx context.Context, reg status.Registry, list []control.Exchange,
+) *status.Presenter {
 	var found []int
 	for i := range list {
 		if at, ok := queues.find(&reg, routing.DelayQueue(list[i].Metadata.Name)); ok {

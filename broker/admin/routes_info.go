@@ -27,8 +27,8 @@ type infoRoutes struct {
 
 func (s *infoRoutes) routes() []httpapi.Route {
 	health := []httpapi.Answer{
-		{Status: http.StatusOK, Body: HealthBody{}, Kind: textKind},
-		{Status: http.StatusServiceUnavailable, Body: HealthBody{}, Kind: textKind},
+		{Status: http.StatusOK, Body: status.HealthBody{}, Kind: textKind},
+		{Status: http.StatusServiceUnavailable, Body: status.HealthBody{}, Kind: textKind},
 	}
 	scraped := append(httpapi.OKAs(metricKind),
 		httpapi.Answer{Status: http.StatusServiceUnavailable, Kind: textKind}) // too many scrapes are under way
@@ -73,7 +73,7 @@ func (s *infoRoutes) routes() []httpapi.Route {
 			Summary: "the certificate that verifies this node's api port; on the https port also the cluster's authority",
 			Answers: httpapi.OKAs(pemKind),
 		},
-		httpapi.JSON(func(*httpapi.Call) (Version, error) { return s.options.Version, nil }, httpapi.Route{
+		httpapi.JSON(func(*httpapi.Call) (status.Version, error) { return s.options.Version, nil }, httpapi.Route{
 			Method: "GET", Path: "/version", Needs: httpapi.AnyKey, Summary: "the node's build",
 		}),
 	}
@@ -84,9 +84,9 @@ func (s *infoRoutes) openAPI(w http.ResponseWriter, _ *httpapi.Call) error {
 	return nil
 }
 
-func (s *infoRoutes) status(c *httpapi.Call) (Status, error) {
+func (s *infoRoutes) status(c *httpapi.Call) (status.Status, error) {
 	reg, health := s.node.Registry(), s.health()
-	return Status{
+	return status.Status{
 		Node: s.options.Node, Version: s.options.Version, ResourceVersion: reg.Version,
 		Alive: first(health.Alive), Ready: first(health.Ready), QueueProblems: first(health.Queues),
 		Queues: status.SumQueues(reg.Queues, s.node.Live), Connectors: status.SumConnectors(reg.Connectors),
@@ -118,8 +118,8 @@ func listed(p access.Permissions) status.Permissions {
 	}
 }
 
-func first(problems []Problem) []Problem {
-	return append([]Problem{}, problems[:min(len(problems), problemsShown)]...)
+func first(problems []status.Problem) []status.Problem {
+	return append([]status.Problem{}, problems[:min(len(problems), problemsShown)]...)
 }
 
 func (s *infoRoutes) livez(w http.ResponseWriter, c *httpapi.Call) error {
@@ -132,15 +132,15 @@ func (s *infoRoutes) readyz(w http.ResponseWriter, c *httpapi.Call) error {
 	return answerHealth(w, c, slices.Concat(health.Alive, health.Ready))
 }
 
-func answerHealth(w http.ResponseWriter, c *httpapi.Call, problems []Problem) error {
+func answerHealth(w http.ResponseWriter, c *httpapi.Call, problems []status.Problem) error {
 	code := http.StatusOK
 	if len(problems) > 0 {
 		code = http.StatusServiceUnavailable
 	}
 	if strings.Contains(c.Header.Get("Accept"), "application/json") {
-		body := HealthBody{OK: len(problems) == 0, Problems: problems}
+		body := status.HealthBody{OK: len(problems) == 0, Problems: problems}
 		if problems == nil {
-			body.Problems = []Problem{}
+			body.Problems = []status.Problem{}
 		}
 		httpapi.WriteJSON(w, code, body)
 		return nil
@@ -150,7 +150,7 @@ func answerHealth(w http.ResponseWriter, c *httpapi.Call, problems []Problem) er
 }
 
 // healthText is one problem a line.
-func healthText(problems []Problem, verbose bool) []byte {
+func healthText(problems []status.Problem, verbose bool) []byte {
 	if len(problems) == 0 {
 		return []byte("ok\n")
 	}
@@ -182,13 +182,15 @@ func (s *infoRoutes) authorities(w http.ResponseWriter, c *httpapi.Call) error {
 	return nil
 }
 
-func (s *infoRoutes) members(c *httpapi.Call) (MemberList, error) {
+func (s *infoRoutes) members(c *httpapi.Call) (status.MemberList, error) {
 	reg := s.node.Registry()
-	list := MemberList{ResourceVersion: reg.Version, Members: []MemberAddress{}, ClusterAdmin: c.Caller.Who.IsAdmin()}
+	list := status.MemberList{
+		ResourceVersion: reg.Version, Members: []status.MemberAddress{}, ClusterAdmin: c.Caller.Who.IsAdmin(),
+	}
 	https := s.node.HTTPS(c.Context(), reg.Nodes, false)
 	for i := range reg.Nodes {
 		n := &reg.Nodes[i]
-		m := MemberAddress{Name: n.Metadata.Name, Fingerprint: n.Spec.Fingerprint, HTTPS: https[i].URL}
+		m := status.MemberAddress{Name: n.Metadata.Name, Fingerprint: n.Spec.Fingerprint, HTTPS: https[i].URL}
 		host, port, err := net.SplitHostPort(n.Spec.Address)
 		if err == nil && host != "" && port != "0" && !net.ParseIP(host).IsUnspecified() {
 			m.Address = n.Spec.Address

@@ -10,8 +10,10 @@ import (
 	"weida/internal/admin/status"
 )
 
-func problem(object string) Problem {
-	return Problem{Object: object, What: "Its log is\nread only.", Effect: "nothing is lost", Remedy: "repair the disk"}
+func problem(object string) status.Problem {
+	return status.Problem{
+		Object: object, What: "Its log is\nread only.", Effect: "nothing is lost", Remedy: "repair the disk",
+	}
 }
 
 // Health is "ok", or one problem a line; a node that is not alive is not ready either.
@@ -28,14 +30,14 @@ func TestHealth(t *testing.T) {
 	text(http.StatusOK, "/readyz", "ok\n")
 	text(http.StatusOK, "/readyz?verbose", "ok\n")
 
-	r.health.Ready = []Problem{problem("queue a"), problem("queue b")}
+	r.health.Ready = []status.Problem{problem("queue a"), problem("queue b")}
 	text(http.StatusOK, "/livez", "ok\n")
 	text(http.StatusServiceUnavailable, "/readyz", "queue a: Its log is read only\nqueue b: Its log is read only\n")
 	text(http.StatusServiceUnavailable, "/readyz?verbose",
 		"queue a: Its log is read only; nothing is lost; repair the disk\n"+
 			"queue b: Its log is read only; nothing is lost; repair the disk\n")
 
-	r.health.Alive, r.health.Ready = []Problem{problem("node")}, nil
+	r.health.Alive, r.health.Ready = []status.Problem{problem("node")}, nil
 	text(http.StatusServiceUnavailable, "/livez", "node: Its log is read only\n")
 	text(http.StatusServiceUnavailable, "/readyz", "node: Its log is read only\n")
 	if a := r.want(http.StatusServiceUnavailable, "HEAD", "/livez", ""); a.header.Get("Content-Type") == "" {
@@ -48,9 +50,9 @@ func TestHealth(t *testing.T) {
 func TestHealthIsProgress(t *testing.T) {
 	r := newRig(t, Options{})
 	look := func(at int64, committed uint64) int {
-		r.local = Facts{At: at, Groups: []Group{
-			{ID: status.ControlID, Role: RoleLeader, Waiting: 3, Committed: committed},
-			{ID: 7, Queue: "a", Role: RoleLeader, Waiting: 3, Committed: 1},
+		r.local = status.Facts{At: at, Groups: []status.Group{
+			{ID: status.ControlID, Role: status.RoleLeader, Waiting: 3, Committed: committed},
+			{ID: 7, Queue: "a", Role: status.RoleLeader, Waiting: 3, Committed: 1},
 		}}
 		return r.do("GET", "/readyz", "").status
 	}
@@ -76,7 +78,7 @@ func TestHealthIsProgress(t *testing.T) {
 	if want := "the control log: 3 proposals wait and nothing was committed for 10800 ms\n"; string(a.body) != want {
 		t.Errorf("told %q, want %q", a.body, want)
 	}
-	s := decoded[Status](t, r.want(http.StatusOK, "GET", "/v1/status", ""))
+	s := decoded[status.Status](t, r.want(http.StatusOK, "GET", "/v1/status", ""))
 	if len(s.QueueProblems) != 1 || s.QueueProblems[0].Object != "queue a" {
 		t.Errorf("the status lists %+v", s.QueueProblems)
 	}
@@ -96,7 +98,7 @@ func TestHealthIsBounded(t *testing.T) {
 	if n := strings.Count(string(a.body), "\n"); n != 1000 {
 		t.Errorf("verbose: %d lines", n)
 	}
-	if s := decoded[Status](t, r.want(http.StatusOK, "GET", "/v1/status", "")); len(s.Ready) != 100 {
+	if s := decoded[status.Status](t, r.want(http.StatusOK, "GET", "/v1/status", "")); len(s.Ready) != 100 {
 		t.Errorf("the status lists %d problems", len(s.Ready))
 	}
 }
@@ -104,12 +106,12 @@ func TestHealthIsBounded(t *testing.T) {
 func TestHealthAsJSON(t *testing.T) {
 	r := newRig(t, Options{})
 	accept := []string{"Accept", "text/html, application/json;q=0.9"}
-	b := decoded[HealthBody](t, r.want(http.StatusOK, "GET", "/readyz", "", accept...))
+	b := decoded[status.HealthBody](t, r.want(http.StatusOK, "GET", "/readyz", "", accept...))
 	if !b.OK || b.Problems == nil || len(b.Problems) != 0 {
 		t.Errorf("%+v", b)
 	}
-	r.health.Ready = []Problem{problem("queue a")}
-	b = decoded[HealthBody](t, r.want(http.StatusServiceUnavailable, "GET", "/readyz", "", accept...))
+	r.health.Ready = []status.Problem{problem("queue a")}
+	b = decoded[status.HealthBody](t, r.want(http.StatusServiceUnavailable, "GET", "/readyz", "", accept...))
 	if b.OK || len(b.Problems) != 1 || b.Problems[0] != r.health.Ready[0] {
 		t.Errorf("%+v", b)
 	}
@@ -118,7 +120,7 @@ func TestHealthAsJSON(t *testing.T) {
 // The status adds up what the queues hold, and does not grow with them.
 func TestStatus(t *testing.T) {
 	r := filled(t)
-	s := decoded[Status](t, r.want(http.StatusOK, "GET", "/v1/status", ""))
+	s := decoded[status.Status](t, r.want(http.StatusOK, "GET", "/v1/status", ""))
 	q := s.Queues
 	if q.Count != 3 || q.Phases[control.Pending] != 2 || q.Phases[control.Deleting] != 1 || q.Served != 2 ||
 		q.Troubled != 1 || q.Ready != 40 || q.Unsettled != 10 || q.Bytes != 12800 || q.DiskBytes != 65536 ||
@@ -130,7 +132,7 @@ func TestStatus(t *testing.T) {
 		s.Counters.FlushSeconds.Count != 9 {
 		t.Errorf("%+v", s)
 	}
-	v := decoded[Version](t, r.want(http.StatusOK, "GET", "/version", ""))
+	v := decoded[status.Version](t, r.want(http.StatusOK, "GET", "/version", ""))
 	if v.Version != "v0.1.0" || v.StoreFormat != 1 {
 		t.Errorf("version is %+v", v)
 	}

@@ -260,7 +260,7 @@ func (s *resourceRoutes) answer(w http.ResponseWriter, k *kind, res control.Resu
 	code := http.StatusOK
 	switch {
 	case meta == nil: // deleted, and nothing is left to show
-		gone := Gone{Kind: m.Kind, Metadata: control.Metadata{Name: m.Name}, Changed: res.Changed, DryRun: how.dry}
+		gone := status.Gone{Kind: m.Kind, Metadata: control.Metadata{Name: m.Name}, Changed: res.Changed, DryRun: how.dry}
 		view = status.Revoked{Gone: gone, Warnings: how.warnings}
 	case how.dry != nil:
 	case meta.DeletionTimestamp != 0:
@@ -289,9 +289,9 @@ func (s *resourceRoutes) result(res *control.Result, how answerOf) (view any, me
 		}
 		return q, &res.Queue.Metadata
 	case res.Connector != nil:
-		return &Connector{Connector: *res.Connector, Changed: how.changed, DryRun: how.dry}, &res.Connector.Metadata
+		return &status.Connector{Connector: *res.Connector, Changed: how.changed, DryRun: how.dry}, &res.Connector.Metadata
 	case res.Node != nil:
-		return &Member{Node: status.ShownNode(*res.Node), Changed: how.changed, DryRun: how.dry}, &res.Node.Metadata
+		return &status.Member{Node: status.ShownNode(*res.Node), Changed: how.changed, DryRun: how.dry}, &res.Node.Metadata
 	}
 	if k, stored := kinds.OfResult(res); k.HasManifests() && !res.Removed {
 		return servedKind(k.Kind).answer(res, how), &stored

@@ -15,7 +15,7 @@ func (s *resourceRoutes) nodeRoutes() []httpapi.Route {
 		Name: "force", Doc: "1 replaces a node that still answers, or that a queue needs for its majority",
 	}
 	verb := func(verb control.Verb, summary string) httpapi.Route {
-		return httpapi.JSON(func(c *httpapi.Call) (NodeAnswer, error) { return s.changeNode(c, verb, c.Name, nil) },
+		return httpapi.JSON(func(c *httpapi.Call) (status.NodeAnswer, error) { return s.changeNode(c, verb, c.Name, nil) },
 			httpapi.Route{
 				Method: "POST", Path: "/v1/nodes/{name}/" + string(verb), Needs: httpapi.ClusterAdmin,
 				Summary: summary, Params: change,
@@ -27,7 +27,7 @@ func (s *resourceRoutes) nodeRoutes() []httpapi.Route {
 			Serve:   func(w http.ResponseWriter, c *httpapi.Call) error { return s.all(w, c, nodes) },
 			Summary: "list the nodes by name, or watch them",
 			Params:  []httpapi.Param{paramLimit, paramAfter, paramWatch, paramWatchFrom},
-			Answers: append(httpapi.OK(List[Member]{}), eventStream),
+			Answers: append(httpapi.OK(List[status.Member]{}), eventStream),
 		},
 		httpapi.JSON(s.addNode, httpapi.Route{
 			Method: "POST", Path: "/v1/nodes", Needs: httpapi.ClusterAdmin,
@@ -36,7 +36,7 @@ func (s *resourceRoutes) nodeRoutes() []httpapi.Route {
 		{
 			Method: "GET", Path: "/v1/nodes/{name}", Needs: httpapi.ClusterViewer,
 			Serve:   func(w http.ResponseWriter, c *httpapi.Call) error { return s.one(w, c, nodes) },
-			Summary: "get a node", Answers: httpapi.OK(Member{}),
+			Summary: "get a node", Answers: httpapi.OK(status.Member{}),
 		},
 		verb(control.NodeDrain, "move replicas and leaderships off the node"),
 		verb(control.NodeUndrain, "allow replicas on the node again"),
@@ -47,16 +47,16 @@ func (s *resourceRoutes) nodeRoutes() []httpapi.Route {
 		httpapi.JSON(s.replaceNode, httpapi.Route{
 			Method: "POST", Path: "/v1/nodes/{name}/replace", Needs: httpapi.ClusterAdmin,
 			Summary: "give the node a new key, and rebuild its replicas",
-			Params:  []httpapi.Param{paramExpected, paramDryRun, force}, Body: ReplaceRequest{},
+			Params:  []httpapi.Param{paramExpected, paramDryRun, force}, Body: status.ReplaceRequest{},
 		}),
 	}
 }
 
-func (s *resourceRoutes) joinSettings(*httpapi.Call) (JoinSettings, error) {
+func (s *resourceRoutes) joinSettings(*httpapi.Call) (status.JoinSettings, error) {
 	return s.node.JoinSettings(), nil
 }
 
-func (s *resourceRoutes) addNode(c *httpapi.Call) (a NodeAnswer, err error) {
+func (s *resourceRoutes) addNode(c *httpapi.Call) (a status.NodeAnswer, err error) {
 	var q NodeRequest
 	switch err := readJSON(c, &q); {
 	case err != nil:
@@ -71,8 +71,8 @@ func (s *resourceRoutes) addNode(c *httpapi.Call) (a NodeAnswer, err error) {
 	return s.changeNode(c, control.NodeAdd, q.Metadata.Name, q.Spec)
 }
 
-func (s *resourceRoutes) replaceNode(c *httpapi.Call) (a NodeAnswer, err error) {
-	var q ReplaceRequest
+func (s *resourceRoutes) replaceNode(c *httpapi.Call) (a status.NodeAnswer, err error) {
+	var q status.ReplaceRequest
 	if err := readJSON(c, &q); err != nil {
 		return a, err
 	}
@@ -84,7 +84,7 @@ func (s *resourceRoutes) replaceNode(c *httpapi.Call) (a NodeAnswer, err error) 
 
 // changeNode proposes a change of a node, or tries it in a dry run.
 func (s *resourceRoutes) changeNode(c *httpapi.Call, verb control.Verb, name string, spec *control.NodeSpec) (
-	a NodeAnswer, err error,
+	a status.NodeAnswer, err error,
 ) {
 	dry, dryErr := c.Flag("dryRun")
 	expected, versionErr := version(c.Query)
@@ -97,7 +97,7 @@ func (s *resourceRoutes) changeNode(c *httpapi.Call, verb control.Verb, name str
 	}
 	defer s.changes.end(c)
 	m := control.Mutation{Verb: verb, Kind: control.KindNode, Name: name, Node: spec, Expected: expected}
-	a = NodeAnswer{DryRun: dry, Verdict: Verdict{Findings: []Finding{}, Pauses: []string{}}}
+	a = status.NodeAnswer{DryRun: dry, Verdict: status.Verdict{Findings: []status.Finding{}, Pauses: []string{}}}
 	switch verb {
 	case control.NodeDrain, control.NodeRemove:
 		a.Verdict, err = status.CheckLeaving(s.cluster(c.Context()), m, dry)

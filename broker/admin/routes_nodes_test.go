@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"weida/broker/control"
+	"weida/internal/admin/status"
 	"weida/internal/admin/status/statustest"
 )
 
@@ -23,7 +24,7 @@ func TestNodeChanges(t *testing.T) {
 		}
 		return control.Result{Node: &r.nodes[1], Changed: true}
 	}
-	got := decoded[NodeAnswer](t, r.want(http.StatusOK, "POST", "/v1/nodes/n2/drain?dryRun=1", ""))
+	got := decoded[status.NodeAnswer](t, r.want(http.StatusOK, "POST", "/v1/nodes/n2/drain?dryRun=1", ""))
 	if !got.DryRun || !got.Verdict.OK || got.Node.Metadata.Name != "n2" || len(r.asked) != 0 {
 		t.Errorf("%+v, asked %+v", got, r.asked)
 	}
@@ -50,21 +51,21 @@ func TestNodeChanges(t *testing.T) {
 	if len(r.asked) != 3 {
 		t.Errorf("asked %+v", r.asked[3:])
 	}
-	list := decoded[List[Member]](t, r.want(http.StatusOK, "GET", "/v1/nodes", ""))
+	list := decoded[List[status.Member]](t, r.want(http.StatusOK, "GET", "/v1/nodes", ""))
 	if len(list.Items) != 3 || list.Kind != "NodeList" {
 		t.Errorf("%+v", list)
 	}
 	r.want(http.StatusOK, "GET", "/v1/nodes/n3", "")
-	v := decoded[Verdict](t, r.want(http.StatusOK, "GET", "/v1/check/can-stop/n2", ""))
+	v := decoded[status.Verdict](t, r.want(http.StatusOK, "GET", "/v1/check/can-stop/n2", ""))
 	if v.OK || v.Check != "can-stop n2" {
 		t.Errorf("%+v", v)
 	}
 	r.refused(http.StatusNotFound, "E5004", "GET", "/v1/check/can-stop/n7", "")
-	s := decoded[ClusterStatus](t, r.want(http.StatusOK, "GET", "/v1/cluster", ""))
+	s := decoded[status.ClusterStatus](t, r.want(http.StatusOK, "GET", "/v1/cluster", ""))
 	if s.Healthy || s.Nodes[2].Live.Reached {
 		t.Errorf("%+v", s)
 	}
-	if f := decoded[Facts](t, r.want(http.StatusOK, "GET", "/v1/local/groups", "")); len(f.Groups) != 2 {
+	if f := decoded[status.Facts](t, r.want(http.StatusOK, "GET", "/v1/local/groups", "")); len(f.Groups) != 2 {
 		t.Errorf("%+v", f)
 	}
 }

@@ -66,38 +66,38 @@ func parseRowQuery(c *httpapi.Call) (q status.RowQuery, err error) {
 	return q, nil
 }
 
-func (s *overviewRoutes) overview(c *httpapi.Call) (Overview, error) {
+func (s *overviewRoutes) overview(c *httpapi.Call) (status.Overview, error) {
 	q, err := parseRowQuery(c)
 	if err != nil {
-		return Overview{}, err
+		return status.Overview{}, err
 	}
 	who, err := c.Principal()
 	if err != nil {
-		return Overview{}, err
+		return status.Overview{}, err
 	}
 	if !who.SeesStatus() {
 		q.Only = func(queue string) bool { return httpapi.MaySee(who, queue) }
 	}
-	return s.sampler.Overview(q, func() (*Cluster, Health, Counters) {
+	return s.sampler.Overview(q, func() (*status.Cluster, status.Health, status.Counters) {
 		// Other requests use the sample too, so the end of this request must not make a node look unreachable.
 		return s.cluster(context.WithoutCancel(c.Context())), s.node.Health(), s.node.Counters()
 	}), nil
 }
 
-func (o *observer) queueOverview(c *httpapi.Call) (QueueOverview, error) {
+func (o *observer) queueOverview(c *httpapi.Call) (status.QueueOverview, error) {
 	reg := o.node.Registry()
 	i, ok := queues.find(&reg, c.Name)
 	if !ok {
-		return QueueOverview{}, queues.notFound(c.Name)
+		return status.QueueOverview{}, queues.notFound(c.Name)
 	}
 	return status.OverviewOfQueue(o.clusterOfQueue(c.Context(), reg, i), o.node.Live), nil
 }
 
-func (s *overviewRoutes) latency(c *httpapi.Call) (list LatencyList, err error) {
+func (s *overviewRoutes) latency(c *httpapi.Call) (list status.LatencyList, err error) {
 	for _, f := range s.groupFacts(c.Context(), status.ControlID) {
-		n := NodeLatency{Node: f.Name, Why: f.Why, Levels: f.Latency}
+		n := status.NodeLatency{Node: f.Name, Why: f.Why, Levels: f.Latency}
 		if n.Levels == nil {
-			n.Levels = map[string]Histogram{}
+			n.Levels = map[string]status.Histogram{}
 			n.Why = cmp.Or(n.Why, "its version does not measure latency")
 		}
 		list.Nodes = append(list.Nodes, n)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"weida/broker/control"
+	"weida/internal/admin/status"
 	"weida/internal/admin/status/statustest"
 )
 
@@ -24,7 +25,7 @@ type clusterNode struct {
 // newClusterNode has three nodes, the queue "a", and as many further queues q00000, q00001 … with the same replicas.
 func newClusterNode(t *testing.T, queues int) *clusterNode {
 	n := &clusterNode{rig: newRig(t, Options{}), Cluster: statustest.New(3), now: time.Unix(1000, 0)}
-	n.QueueOn(1).Live = &Live{Leader: "n1"}
+	n.QueueOn(1).Live = &status.Live{Leader: "n1"}
 	a := &n.Cluster.Registry.Queues[0]
 	for i := range uint64(3) {
 		a.Status.Placement = append(a.Status.Placement, control.Replica{Number: i + 1, Node: fmt.Sprint("f", i+1)})
@@ -37,7 +38,7 @@ func newClusterNode(t *testing.T, queues int) *clusterNode {
 			g := n.Facts[node].Groups[1]
 			g.ID, g.Queue = q.Metadata.UID, q.Metadata.Name
 			if node == 0 {
-				g.Live = &Live{Leader: "n1", In: uint64(i % 7), Ready: uint64(i % 7)}
+				g.Live = &status.Live{Leader: "n1", In: uint64(i % 7), Ready: uint64(i % 7)}
 			}
 			n.Facts[node].Groups = append(n.Facts[node].Groups, g)
 		}
@@ -48,10 +49,10 @@ func newClusterNode(t *testing.T, queues int) *clusterNode {
 	return n
 }
 
-func (n *clusterNode) Registry() Registry { return n.Cluster.Registry }
-func (n *clusterNode) Local() Facts       { return n.Facts[0] }
+func (n *clusterNode) Registry() status.Registry { return n.Cluster.Registry }
+func (n *clusterNode) Local() status.Facts       { return n.Facts[0] }
 
-func (n *clusterNode) Others(ctx context.Context) []Facts {
+func (n *clusterNode) Others(ctx context.Context) []status.Facts {
 	n.gathered++
 	if ctx.Err() != nil {
 		return nil
@@ -59,18 +60,18 @@ func (n *clusterNode) Others(ctx context.Context) []Facts {
 	return n.Facts[1:]
 }
 
-func (n *clusterNode) GroupFacts(context.Context, uint64) []Facts { return n.Facts }
+func (n *clusterNode) GroupFacts(context.Context, uint64) []status.Facts { return n.Facts }
 
-func (n *clusterNode) overview(after time.Duration, query string) Overview {
+func (n *clusterNode) overview(after time.Duration, query string) status.Overview {
 	n.t.Helper()
 	n.now = n.now.Add(after)
-	return decoded[Overview](n.t, n.want(http.StatusOK, "GET", "/v1/overview"+query, ""))
+	return decoded[status.Overview](n.t, n.want(http.StatusOK, "GET", "/v1/overview"+query, ""))
 }
 
 func TestOneQueueNeedsNoFactsOfOthers(t *testing.T) {
 	t.Parallel()
 	n := newClusterNode(t, 12)
-	q := decoded[Queue](t, n.want(http.StatusOK, "GET", "/v1/queues/q00003", ""))
+	q := decoded[status.Queue](t, n.want(http.StatusOK, "GET", "/v1/queues/q00003", ""))
 	if q.Live == nil || q.Live.Ready != 3 || q.Status.Leader != "n1" || n.gathered != 0 {
 		t.Errorf("the queue is %+v, after %d requests for the facts of all queues", q, n.gathered)
 	}
@@ -111,14 +112,14 @@ func TestOverviewRates(t *testing.T) {
 	n := newClusterNode(t, 0)
 	for i, step := range []struct {
 		after time.Duration
-		live  Live
-		want  *Rates
+		live  status.Live
+		want  *status.Rates
 	}{
-		{0, Live{In: 10, Ready: 10}, nil},
-		{2 * time.Second, Live{In: 30, Ready: 10, Unsettled: 2, Delayed: 3, Dead: 1}, &Rates{In: 10, Out: 7}},
-		{time.Second, Live{In: 29, Ready: 15}, nil},
-		{time.Second, Live{In: 29, Ready: 15}, &Rates{}},
-		{time.Hour, Live{In: 5000}, nil},
+		{0, status.Live{In: 10, Ready: 10}, nil},
+		{2 * time.Second, status.Live{In: 30, Ready: 10, Unsettled: 2, Delayed: 3, Dead: 1}, &status.Rates{In: 10, Out: 7}},
+		{time.Second, status.Live{In: 29, Ready: 15}, nil},
+		{time.Second, status.Live{In: 29, Ready: 15}, &status.Rates{}},
+		{time.Hour, status.Live{In: 5000}, nil},
 	} {
 		*n.QueueOn(1).Live = step.live
 		o := n.overview(step.after, "")
@@ -153,14 +154,14 @@ func TestOverviewProblems(t *testing.T) {
 	t.Parallel()
 	n := newClusterNode(t, 30)
 	n.QueueOn(1).Live.DeadLetterTrouble = "dlq is full"
-	want := []OverviewProblem{{Object: "queue/a", State: "dead letters wait", Why: "dlq is full", Remedy: ""}}
+	want := []status.OverviewProblem{{Object: "queue/a", State: "dead letters wait", Why: "dlq is full", Remedy: ""}}
 	if o := n.overview(0, ""); !slices.Equal(o.Problems, want) {
 		t.Errorf("%+v", o.Problems)
 	}
 	n.Down(3)
 	o := n.overview(time.Second, "")
 	if o.Healthy || o.ProblemCount != 34 || len(o.Problems) != 20 || o.Problems[0].Object != "node/n3" ||
-		o.Problems[1].State != "degraded" || o.Queues[0].Health != Degraded || o.Queues[0].Leader != "n1" {
+		o.Problems[1].State != "degraded" || o.Queues[0].Health != status.Degraded || o.Queues[0].Leader != "n1" {
 		t.Errorf("%+v", o)
 	}
 }
@@ -170,13 +171,13 @@ func TestQueueOverview(t *testing.T) {
 	n := newClusterNode(t, 2)
 	n.QueueOn(1).Live.Ready = 4
 	n.Down(3)
-	o := decoded[QueueOverview](t, n.want(http.StatusOK, "GET", "/v1/overview/queues/a", ""))
-	want := []ReplicaRow{
+	o := decoded[status.QueueOverview](t, n.want(http.StatusOK, "GET", "/v1/overview/queues/a", ""))
+	want := []status.ReplicaRow{
 		{Node: "n1", Number: 1, Reached: true, Role: "leader", InSync: true, Flushed: 20, Applied: 20},
 		{Node: "n2", Number: 2, Reached: true, Role: "follower", InSync: true, Flushed: 20, Applied: 20},
 		{Node: "n3", Number: 3},
 	}
-	if !slices.Equal(o.Replicas, want) || o.Group.Health != Degraded || len(o.Group.CommittedVoters) != 3 ||
+	if !slices.Equal(o.Replicas, want) || o.Group.Health != status.Degraded || len(o.Group.CommittedVoters) != 3 ||
 		o.Queue.Live.Ready != 4 {
 		t.Errorf("%+v", o)
 	}
@@ -190,8 +191,8 @@ func TestQueueOverviewOfAStall(t *testing.T) {
 	n.QueueOn(1).Waiting = 3
 	n.overview(0, "")
 	n.Facts[0].At += 5000
-	o := decoded[QueueOverview](t, n.want(http.StatusOK, "GET", "/v1/overview/queues/a", ""))
-	if o.Group.Health != Unavailable {
+	o := decoded[status.QueueOverview](t, n.want(http.StatusOK, "GET", "/v1/overview/queues/a", ""))
+	if o.Group.Health != status.Unavailable {
 		t.Errorf("%+v", o.Group)
 	}
 }
@@ -199,9 +200,9 @@ func TestQueueOverviewOfAStall(t *testing.T) {
 func TestLatencyOfEachNode(t *testing.T) {
 	t.Parallel()
 	n := newClusterNode(t, 0)
-	n.Facts[0].Latency = map[string]Histogram{"stored:flushed": {Count: 7}}
+	n.Facts[0].Latency = map[string]status.Histogram{"stored:flushed": {Count: 7}}
 	n.Down(3)
-	l := decoded[LatencyList](t, n.want(http.StatusOK, "GET", "/v1/latency", "")).Nodes
+	l := decoded[status.LatencyList](t, n.want(http.StatusOK, "GET", "/v1/latency", "")).Nodes
 	if len(l) != 3 || l[0].Why != "" || l[0].Levels["stored:flushed"].Count != 7 ||
 		!strings.Contains(l[1].Why, "version") || l[2].Why != "connection refused" {
 		t.Errorf("%+v", l)

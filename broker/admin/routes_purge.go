@@ -63,7 +63,7 @@ func (s purgeRoutes) purge(c *httpapi.Call) (a status.PurgeResponse, err error) 
 		return s.count(c, history, before)
 	}
 	if s.gateway == nil {
-		return a, notImplemented(wire.BadRequest, "cannot purge")
+		return a, httpapi.Refuse(http.StatusNotImplemented, wire.BadRequest, "this node cannot purge")
 	}
 	ctx, cancel := s.changes.withTimeout(c)
 	defer cancel()

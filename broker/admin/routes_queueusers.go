@@ -47,7 +47,10 @@ func changeQueue[A any](s *queueRoutes, c *httpapi.Call, call func(context.Conte
 
 func (s *queueRoutes) userRoutes() []httpapi.Route {
 	paging := []httpapi.Param{
-		{Name: "limit", Doc: "the most items to return, up to " + strconv.Itoa(UsersPageMax) + ", which is the default"},
+		{
+			Name: "limit",
+			Doc:  "the most items to return, up to " + strconv.Itoa(status.UsersPageMax) + ", which is the default",
+		},
 		{Name: "after", Doc: "the next of the previous page"},
 	}
 	ending := []httpapi.Param{
@@ -56,22 +59,25 @@ func (s *queueRoutes) userRoutes() []httpapi.Route {
 		paramDryRun,
 	}
 	const subscriptions, producers = "/v1/queues/{name}/subscriptions", "/v1/queues/{name}/producers"
+	end := func(kind status.UserKind) func(*httpapi.Call) (status.EndResponse, error) {
+		return func(c *httpapi.Call) (status.EndResponse, error) { return s.endUsers(c, kind) }
+	}
 	return []httpapi.Route{
 		s.backlogRoute(), s.messageGroupsRoute(),
-		httpapi.JSON(listUsers(s, fullNode.Subscriptions), httpapi.Route{
+		httpapi.JSON(listUsers(s, Node.Subscriptions), httpapi.Route{
 			Method: "GET", Path: subscriptions, Needs: httpapi.QueueViewer,
 			Summary: "list a queue's subscriptions by id", Params: paging,
 		}),
-		httpapi.JSON(func(c *httpapi.Call) (EndResponse, error) { return s.endUsers(c, Subscriptions) }, httpapi.Route{
+		httpapi.JSON(end(status.Subscriptions), httpapi.Route{
 			Method: "DELETE", Path: subscriptions, Needs: httpapi.QueueAdmin,
 			Summary: "end subscriptions; their unsettled messages return to the queue",
 			Params:  append(slices.Clone(ending), paramYes),
 		}),
-		httpapi.JSON(listUsers(s, fullNode.Producers), httpapi.Route{
+		httpapi.JSON(listUsers(s, Node.Producers), httpapi.Route{
 			Method: "GET", Path: producers, Needs: httpapi.QueueViewer,
 			Summary: "list a queue's producer ids", Params: paging,
 		}),
-		httpapi.JSON(func(c *httpapi.Call) (EndResponse, error) { return s.endUsers(c, Producers) }, httpapi.Route{
+		httpapi.JSON(end(status.Producers), httpapi.Route{
 			Method: "DELETE", Path: producers, Needs: httpapi.QueueAdmin,
 			Summary: "end producer ids; any key may use them again, but not their old sequences", Params: ending,
 		}),
@@ -79,8 +85,8 @@ func (s *queueRoutes) userRoutes() []httpapi.Route {
 }
 
 // listUsers returns the function of a route that serves one page of a list.
-func listUsers[L SubscriptionList | ProducerList](
-	s *queueRoutes, list func(fullNode, context.Context, uint64, UsersPage) (L, error),
+func listUsers[L status.SubscriptionList | status.ProducerList](
+	s *queueRoutes, list func(Node, context.Context, uint64, status.UsersPage) (L, error),
 ) func(*httpapi.Call) (L, error) {
 	return func(c *httpapi.Call) (items L, err error) {
 		page, err := usersPage(c)
@@ -91,7 +97,7 @@ func listUsers[L SubscriptionList | ProducerList](
 	}
 }
 
-func (s *queueRoutes) endUsers(c *httpapi.Call, kind UserKind) (a EndResponse, err error) {
+func (s *queueRoutes) endUsers(c *httpapi.Call, kind status.UserKind) (a status.EndResponse, err error) {
 	c.Note("verb", "delete")
 	c.Note("kind", string(kind))
 	c.Note("name", c.Name)
@@ -99,7 +105,7 @@ func (s *queueRoutes) endUsers(c *httpapi.Call, kind UserKind) (a EndResponse, e
 	if err != nil {
 		return a, err
 	}
-	if kind == Subscriptions && !r.DryRun {
+	if kind == status.Subscriptions && !r.DryRun {
 		if err := s.admitReturns(c, r); err != nil {
 			return a, err
 		}
@@ -116,11 +122,11 @@ func (s *queueRoutes) endUsers(c *httpapi.Call, kind UserKind) (a EndResponse, e
 	}
 	c.Note("count", strconv.Itoa(len(ids)))
 	c.Audit.Unchanged = len(ids) == 0
-	return EndResponse{IDs: append([]string{}, ids...), DryRun: r.DryRun}, nil
+	return status.EndResponse{IDs: append([]string{}, ids...), DryRun: r.DryRun}, nil
 }
 
 // admitReturns refuses the end of subscriptions without the caller's consent, if their messages may then be deleted.
-func (s *queueRoutes) admitReturns(c *httpapi.Call, r EndRequest) error {
+func (s *queueRoutes) admitReturns(c *httpapi.Call, r status.EndRequest) error {
 	var q control.Queue
 	s.node.ReadState(func(state *control.State) { q, _ = state.Queue(c.Name) })
 	returned := &harm.Return{Policy: q.Spec.Delivery, Count: 1, UsesAttempt: true}
@@ -139,11 +145,11 @@ func (s *queueRoutes) admitReturns(c *httpapi.Call, r EndRequest) error {
 }
 
 // unsettledOf counts the messages of the subscriptions that a request would end.
-func (s *queueRoutes) unsettledOf(ctx context.Context, uid uint64, r EndRequest) (count uint64, _ error) {
+func (s *queueRoutes) unsettledOf(ctx context.Context, uid uint64, r status.EndRequest) (count uint64, _ error) {
 	r.DryRun = true
 	ids, err := s.node.End(ctx, uid, r)
-	for page := (UsersPage{Limit: UsersPageMax}); err == nil && len(ids) > 0; {
-		var list SubscriptionList
+	for page := (status.UsersPage{Limit: status.UsersPageMax}); err == nil && len(ids) > 0; {
+		var list status.SubscriptionList
 		list, err = s.node.Subscriptions(ctx, uid, page)
 		for _, sub := range list.Items {
 			if slices.Contains(ids, sub.ID) {
@@ -158,11 +164,11 @@ func (s *queueRoutes) unsettledOf(ctx context.Context, uid uint64, r EndRequest)
 	return count, err
 }
 
-func usersPage(c *httpapi.Call) (page UsersPage, err error) {
+func usersPage(c *httpapi.Call) (page status.UsersPage, err error) {
 	if page.From, err = hex.DecodeString(c.Query["after"]); err != nil {
 		return page, httpapi.Bad("after is the next of the previous page, not %q", status.Clip(c.Query["after"]))
 	}
-	page.Limit, err = pageLimit(c, UsersPageMax)
+	page.Limit, err = pageLimit(c, status.UsersPageMax)
 	return page, err
 }
 
@@ -179,8 +185,8 @@ func pageLimit(c *httpapi.Call, most int) (int, error) {
 	return min(n, most), nil
 }
 
-func endRequest(c *httpapi.Call, kind UserKind) (r EndRequest, err error) {
-	r = EndRequest{Kind: kind, ID: []byte(c.Query["id"])}
+func endRequest(c *httpapi.Call, kind status.UserKind) (r status.EndRequest, err error) {
+	r = status.EndRequest{Kind: kind, ID: []byte(c.Query["id"])}
 	switch {
 	case c.Given("id") == c.Given("idle"):
 		return r, httpapi.Bad("give either id or idle")

@@ -11,6 +11,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"weida/broker/wire"
+	"weida/internal/admin/status"
 )
 
 // usersRig is a node that records the requests about a queue's users.
@@ -18,8 +19,8 @@ type usersRig struct {
 	*rig
 	log lockedBuffer
 
-	page  UsersPage
-	end   EndRequest
+	page  status.UsersPage
+	end   status.EndRequest
 	ended []string
 	err   error
 }
@@ -32,17 +33,17 @@ func newUsersRig(t *testing.T) *usersRig {
 	return r
 }
 
-func (r *usersRig) Subscriptions(_ context.Context, _ uint64, page UsersPage) (SubscriptionList, error) {
+func (r *usersRig) Subscriptions(_ context.Context, _ uint64, page status.UsersPage) (status.SubscriptionList, error) {
 	r.page = page
-	return SubscriptionList{Items: []Subscription{{ID: "s"}}, Next: NextPage("t\xff")}, r.err
+	return status.SubscriptionList{Items: []status.Subscription{{ID: "s"}}, Next: status.NextPage("t\xff")}, r.err
 }
 
-func (r *usersRig) Producers(_ context.Context, _ uint64, page UsersPage) (ProducerList, error) {
+func (r *usersRig) Producers(_ context.Context, _ uint64, page status.UsersPage) (status.ProducerList, error) {
 	r.page = page
-	return ProducerList{Items: []Producer{}}, r.err
+	return status.ProducerList{Items: []status.Producer{}}, r.err
 }
 
-func (r *usersRig) End(_ context.Context, _ uint64, end EndRequest) ([]string, error) {
+func (r *usersRig) End(_ context.Context, _ uint64, end status.EndRequest) ([]string, error) {
 	r.end = end
 	return r.ended, r.err
 }
@@ -50,9 +51,10 @@ func (r *usersRig) End(_ context.Context, _ uint64, end EndRequest) ([]string, e
 func TestUsersArePaged(t *testing.T) {
 	t.Parallel()
 	r := newUsersRig(t)
-	first := decoded[SubscriptionList](t, r.want(http.StatusOK, "GET", "/v1/queues/eu%2Fq/subscriptions?limit=1", ""))
+	first := decoded[status.SubscriptionList](t,
+		r.want(http.StatusOK, "GET", "/v1/queues/eu%2Fq/subscriptions?limit=1", ""))
 	r.want(http.StatusOK, "GET", "/v1/queues/eu%2Fq/subscriptions?limit=99999&after="+first.Next, "")
-	if d := cmp.Diff(UsersPage{From: []byte("t\xff"), Limit: UsersPageMax}, r.page); d != "" {
+	if d := cmp.Diff(status.UsersPage{From: []byte("t\xff"), Limit: status.UsersPageMax}, r.page); d != "" {
 		t.Error(d)
 	}
 	for _, query := range []string{"limit=0", "limit=x", "after=s", "id=s"} {
@@ -95,7 +97,9 @@ func TestEndingUsersIsCheckedAndAudited(t *testing.T) {
 			t.Errorf("%s logged %q, want %q", c.query, line, c.logged)
 		}
 	}
-	if d := cmp.Diff(EndRequest{Kind: Producers, ID: []byte{}, Idle: time.Hour, DryRun: true}, r.end); d != "" {
+	if d := cmp.Diff(status.EndRequest{
+		Kind: status.Producers, ID: []byte{}, Idle: time.Hour, DryRun: true,
+	}, r.end); d != "" {
 		t.Error(d)
 	}
 }

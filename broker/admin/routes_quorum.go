@@ -38,14 +38,14 @@ func (s *quorumRoutes) routes() []httpapi.Route {
 		}),
 		{
 			Method: "POST", Path: describePath, Needs: httpapi.ClusterViewer, Serve: s.describe,
-			Summary: "leaders and voters of groups", Body: QuorumRequest{}, Answers: httpapi.OK(QuorumResponse{}),
+			Summary: "leaders and voters of groups", Body: status.QuorumRequest{}, Answers: httpapi.OK(status.QuorumResponse{}),
 			Params: []httpapi.Param{
 				{Name: "relay", Doc: "1 asks the other nodes too; otherwise only groups that this node leads are described"},
 			},
 		},
 		httpapi.JSON(s.transfer, httpapi.Route{
 			Method: "POST", Path: "/v1/quorum/transfer-leader", Needs: httpapi.ClusterAdmin,
-			Summary: "transfer a group's leadership to another voter", Body: TransferRequest{},
+			Summary: "transfer a group's leadership to another voter", Body: status.TransferRequest{},
 			Params: []httpapi.Param{
 				paramDryRun,
 				{Name: "stay", Doc: "1 refuses the request if the leader is on another node, instead of forwarding it"},
@@ -54,37 +54,41 @@ func (s *quorumRoutes) routes() []httpapi.Route {
 		httpapi.JSON(s.recoverQueue, httpapi.Route{
 			Method: "POST", Path: "/v1/quorum/recover", Needs: httpapi.ClusterAdmin,
 			Summary: "continue a queue that has lost its majority from its most advanced replica",
-			Params:  []httpapi.Param{paramDryRun}, Body: RecoverRequest{},
+			Params:  []httpapi.Param{paramDryRun}, Body: status.RecoverRequest{},
 		}),
 		httpapi.JSON(s.canStop(status.CanStopNamed), httpapi.Route{
-			Method: "GET", Path: "/v1/check/" + CheckCanStop + "/{name}", Needs: httpapi.ClusterViewer,
+			Method: "GET", Path: "/v1/check/" + status.CheckCanStop + "/{name}", Needs: httpapi.ClusterViewer,
 			Summary: "whether every group keeps its majority of committed voters without the node",
 		}),
 		httpapi.JSON(s.canStop(status.CanStopZone), httpapi.Route{
 			Method: "GET", Path: "/v1/check/" + status.CheckCanStopZone + "/{name}", Needs: httpapi.ClusterViewer,
 			Summary: "whether every group keeps its majority of committed voters without the zone's nodes",
 		}),
-		judging(s.observer, (*Cluster).Leaderless, "/v1/check/"+CheckLeaderless, "which groups have no leader"),
-		judging(s.observer, (*Cluster).UnderReplicated, "/v1/check/"+CheckUnderReplicated,
+		judging(s.observer, (*status.Cluster).Leaderless, "/v1/check/"+status.CheckLeaderless, "which groups have no leader"),
+		judging(s.observer, (*status.Cluster).UnderReplicated, "/v1/check/"+status.CheckUnderReplicated,
 			"which groups have fewer voters in sync than are wanted"),
 	}
 }
 
-func (s *quorumRoutes) clusterStatus(c *httpapi.Call) (ClusterStatus, error) {
+func (s *quorumRoutes) clusterStatus(c *httpapi.Call) (status.ClusterStatus, error) {
 	return s.cluster(c.Context()).Status(), nil
 }
 
-func (s *quorumRoutes) localFacts(*httpapi.Call) (Facts, error) { return s.local().Facts[0], nil }
+func (s *quorumRoutes) localFacts(*httpapi.Call) (status.Facts, error) {
+	return s.local().Facts[0], nil
+}
 
 // judging returns a route that applies a rule to the facts of all nodes.
-func judging[T any](o *observer, rule func(*Cluster) T, path, summary string) httpapi.Route {
+func judging[T any](o *observer, rule func(*status.Cluster) T, path, summary string) httpapi.Route {
 	return httpapi.JSON(func(c *httpapi.Call) (T, error) { return rule(o.cluster(c.Context())), nil },
 		httpapi.Route{Method: "GET", Path: path, Needs: httpapi.ClusterViewer, Summary: summary})
 }
 
 // canStop serves the can-stop check for the node named in the path.
-func (s *quorumRoutes) canStop(rule func(*Cluster, string) (Verdict, error)) func(*httpapi.Call) (Verdict, error) {
-	return func(c *httpapi.Call) (Verdict, error) {
+func (s *quorumRoutes) canStop(
+	rule func(*status.Cluster, string) (status.Verdict, error),
+) func(*httpapi.Call) (status.Verdict, error) {
+	return func(c *httpapi.Call) (status.Verdict, error) {
 		v, err := rule(s.cluster(c.Context()), c.Name)
 		if err != nil {
 			return v, refusedByRule(err)
@@ -99,16 +103,16 @@ func (s *quorumRoutes) describe(w http.ResponseWriter, c *httpapi.Call) error {
 	if err != nil {
 		return err
 	}
-	var q QuorumRequest
+	var q status.QuorumRequest
 	if err := readJSON(c, &q); err != nil {
 		return err
 	}
-	version := QuorumVersion
+	version := status.QuorumVersion
 	if q.Version != nil {
 		version = *q.Version
 	}
-	if version < 0 || version > QuorumVersion {
-		return httpapi.WrongField("version", "the versions are 0 to %d, not %d", QuorumVersion, version)
+	if version < 0 || version > status.QuorumVersion {
+		return httpapi.WrongField("version", "the versions are 0 to %d, not %d", status.QuorumVersion, version)
 	}
 	k := s.local()
 	if relay {
@@ -153,13 +157,13 @@ func ofVersion(response []byte, version int) []byte {
 }
 
 // transfer asks a group's leader to let another voter lead.
-func (s *quorumRoutes) transfer(c *httpapi.Call) (a TransferResponse, err error) {
+func (s *quorumRoutes) transfer(c *httpapi.Call) (a status.TransferResponse, err error) {
 	dry, dryErr := c.Flag("dryRun")
 	stay, stayErr := c.Flag("stay")
 	if err := cmp.Or(dryErr, stayErr); err != nil {
 		return a, err
 	}
-	var q TransferRequest
+	var q status.TransferRequest
 	if err := readJSON(c, &q); err != nil {
 		return a, err
 	}
@@ -207,12 +211,12 @@ func notTransferred(err error) error {
 }
 
 // recoverQueue gives up all replicas of a queue but the most advanced one that answers.
-func (s *quorumRoutes) recoverQueue(c *httpapi.Call) (a RecoverResponse, err error) {
+func (s *quorumRoutes) recoverQueue(c *httpapi.Call) (a status.RecoverResponse, err error) {
 	dry, err := c.Flag("dryRun")
 	if err != nil {
 		return a, err
 	}
-	var q RecoverRequest
+	var q status.RecoverRequest
 	if err := readJSON(c, &q); err != nil {
 		return a, err
 	}

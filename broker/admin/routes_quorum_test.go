@@ -11,6 +11,7 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/wire"
+	"weida/internal/admin/status"
 	"weida/internal/admin/status/statustest"
 	"weida/raftstore"
 )
@@ -28,9 +29,9 @@ func quorumRig(t *testing.T, c *statustest.Cluster, node int) *rig {
 	return r
 }
 
-func describe(t *testing.T, r *rig, query, body string) QuorumResponse {
+func describe(t *testing.T, r *rig, query, body string) status.QuorumResponse {
 	t.Helper()
-	return decoded[QuorumResponse](t, r.want(http.StatusOK, "POST", "/v1/quorum/describe"+query, body))
+	return decoded[status.QuorumResponse](t, r.want(http.StatusOK, "POST", "/v1/quorum/describe"+query, body))
 }
 
 // The leader describes its group.
@@ -54,29 +55,29 @@ func TestDescribeLeader(t *testing.T) {
 		s := strings.Repeat(d, 32)
 		return s[:8] + "-" + s[:4] + "-" + s[:4] + "-" + s[:4] + "-" + s[:12]
 	}
-	voter := func(id int, end, fetched, caughtUp int64, diskState string) ReplicaState {
-		return ReplicaState{
+	voter := func(id int, end, fetched, caughtUp int64, diskState string) status.ReplicaState {
+		return status.ReplicaState{
 			ReplicaID: int32(id), ReplicaDirectoryID: disk(id), LogEndOffset: end, LastFetchTimestamp: fetched,
 			LastCaughtUpTimestamp: caughtUp, Disk: diskState,
 		}
 	}
-	voters := []ReplicaState{ // the leader's own row is first
+	voters := []status.ReplicaState{ // the leader's own row is first
 		voter(1, 21, -1, 1_000_000, "ok"), voter(2, 18, 999_800, 999_100, "full"), voter(3, -1, -1, -1, ""),
 	}
-	want := QuorumInfo{
+	want := status.QuorumInfo{
 		LeaderID: 1, LeaderEpoch: 5, HighWatermark: 21, Voters: voters, CommittedVoters: voters,
-		Observers: []ReplicaState{}, Nodes: map[int32]QuorumNode{
-			1: {NodeID: 1, Listeners: []QuorumListener{{Name: ListenerName, Host: "127.0.0.1", Port: 7444}}},
-			2: {NodeID: 2, Listeners: []QuorumListener{{Name: ListenerName, Host: "127.0.0.1", Port: 7445}}},
-			3: {NodeID: 3, Listeners: []QuorumListener{{Name: ListenerName, Host: "127.0.0.1", Port: 7446}}},
+		Observers: []status.ReplicaState{}, Nodes: map[int32]status.QuorumNode{
+			1: {NodeID: 1, Listeners: []status.QuorumListener{{Name: status.ListenerName, Host: "127.0.0.1", Port: 7444}}},
+			2: {NodeID: 2, Listeners: []status.QuorumListener{{Name: status.ListenerName, Host: "127.0.0.1", Port: 7445}}},
+			3: {NodeID: 3, Listeners: []status.QuorumListener{{Name: status.ListenerName, Host: "127.0.0.1", Port: 7446}}},
 		},
 	}
 	if !reflect.DeepEqual(info, want) {
 		t.Errorf("told\n%+v, want\n%+v", info, want)
 	}
 	var names []string
-	for i := range reflect.TypeFor[QuorumInfo]().NumField() {
-		names = append(names, reflect.TypeFor[QuorumInfo]().Field(i).Name)
+	for i := range reflect.TypeFor[status.QuorumInfo]().NumField() {
+		names = append(names, reflect.TypeFor[status.QuorumInfo]().Field(i).Name)
 	}
 	order := []string{
 		"LeaderID", "LeaderEpoch", "HighWatermark", "Voters", "CommittedVoters", "Observers", "Nodes",
@@ -109,7 +110,7 @@ func TestDescribePendingChange(t *testing.T) {
 	r := c.QueueOn(1).Replication
 	old := r.CommittedMembers
 	// The change removes n1 and adds a learner.
-	r.CurrentMembers = append(slices.Clone(old), Replica{Replica: 14, Node: 3, Learner: true})[1:]
+	r.CurrentMembers = append(slices.Clone(old), status.Replica{Replica: 14, Node: 3, Learner: true})[1:]
 	r.Joint = true
 	got := describe(t, quorumRig(t, c, 1), "", `{"groups":["queue/a"]}`).Groups[0]
 	if ids(got.CurrentVoters) != "[2 3]" || ids(got.CommittedVoters) != "[1 2 3]" || ids(got.Observers) != "[3]" {
@@ -123,7 +124,7 @@ func TestDescribePendingChange(t *testing.T) {
 	}
 }
 
-func ids(list []ReplicaState) string {
+func ids(list []status.ReplicaState) string {
 	var all []int32
 	for _, s := range list {
 		all = append(all, s.ReplicaID)
@@ -147,7 +148,7 @@ func TestDescribeOnlyTheLeaderAnswers(t *testing.T) {
 	}
 	for n := 1; n <= 3; n++ {
 		g := c.QueueOn(n)
-		g.Role, g.Term, g.Replication.LeaderNode, g.Replication.LeaderReplica = RoleCandidate, 8, 0, 0
+		g.Role, g.Term, g.Replication.LeaderNode, g.Replication.LeaderReplica = status.RoleCandidate, 8, 0, 0
 		g.Replication.Followers = nil
 	}
 	g := describe(t, quorumRig(t, c, 2), "?relay=1", `{"groups":["queue/a"]}`).Groups[0]
@@ -160,7 +161,7 @@ func TestDescribeOnlyTheLeaderAnswers(t *testing.T) {
 func TestDescribeMixed(t *testing.T) {
 	c := statustest.New(3)
 	r := quorumRig(t, c, 1)
-	r.local.Groups[1].Role, r.local.Groups[1].Replication = RoleOwner, nil
+	r.local.Groups[1].Role, r.local.Groups[1].Replication = status.RoleOwner, nil
 	res := describe(t, r, "", `{"groups":["queue/none","queue/a","control","b"]}`)
 	want := []int16{int16(wire.NoSuchResource), int16(wire.NoGroup), 0, int16(wire.NoSuchResource)}
 	for i, g := range res.Groups {
@@ -179,7 +180,7 @@ func TestDescribeMixed(t *testing.T) {
 // Each version of the response has its own fields and no later ones. The request is the same.
 func TestDescribeVersions(t *testing.T) {
 	r := quorumRig(t, statustest.New(3), 1)
-	for version := range QuorumVersion + 1 {
+	for version := range status.QuorumVersion + 1 {
 		body := r.want(http.StatusOK, "POST", "/v1/quorum/describe",
 			fmt.Sprintf(`{"version":%d,"groups":["queue/a"]}`, version)).body
 		for name, since := range sinceVersion {
@@ -196,8 +197,8 @@ func TestDescribeVersions(t *testing.T) {
 		var old struct {
 			Version int `json:"version"`
 			Groups  []struct {
-				LeaderID      int32          `json:"leaderId"`
-				CurrentVoters []ReplicaState `json:"currentVoters"`
+				LeaderID      int32                 `json:"leaderId"`
+				CurrentVoters []status.ReplicaState `json:"currentVoters"`
 			} `json:"groups"`
 		}
 		if err := json.Unmarshal(body, &old); err != nil || old.Version != version || len(old.Groups[0].CurrentVoters) != 3 {
@@ -250,15 +251,15 @@ func TestTransfer(t *testing.T) {
 		return "/v1/quorum/transfer-leader" + q, `{"group":"queue/a","to":"` + to + `"}`
 	}
 	path, body := post("?dryRun=1", "n2")
-	a := decoded[TransferResponse](t, r.want(http.StatusOK, "POST", path, body))
-	want := TransferResponse{Group: "queue/a", From: "n1", To: "n2", Begun: true, DryRun: true}
+	a := decoded[status.TransferResponse](t, r.want(http.StatusOK, "POST", path, body))
+	want := status.TransferResponse{Group: "queue/a", From: "n1", To: "n2", Begun: true, DryRun: true}
 	if a != want || len(asked) != 0 {
 		t.Errorf("%+v, asked %v", a, asked)
 	}
 	path, body = post("", "n2")
 	r.want(http.StatusOK, "POST", path, body)
 	path, body = post("", "n1")
-	if a := decoded[TransferResponse](t, r.want(http.StatusOK, "POST", path, body)); a.Begun {
+	if a := decoded[status.TransferResponse](t, r.want(http.StatusOK, "POST", path, body)); a.Begun {
 		t.Errorf("it leads already, and %+v", a)
 	}
 	if !slices.Equal(asked, []string{"7 2"}) {
@@ -306,27 +307,27 @@ func TestLeaderIsMerged(t *testing.T) {
 	c := statustest.New(3)
 	r := newRig(t, Options{})
 	r.state = stateWithQueue(t, 7)
-	r.nodes, r.local, r.others = c.Registry.Nodes, c.Facts[1], []Facts{c.Facts[0], c.Facts[2]}
-	c.QueueOn(1).Live = &Live{Leader: "n1", Term: 5, In: 3, Ready: 3}
-	got := decoded[Queue](t, r.want(http.StatusOK, "GET", "/v1/queues/a", ""))
+	r.nodes, r.local, r.others = c.Registry.Nodes, c.Facts[1], []status.Facts{c.Facts[0], c.Facts[2]}
+	c.QueueOn(1).Live = &status.Live{Leader: "n1", Term: 5, In: 3, Ready: 3}
+	got := decoded[status.Queue](t, r.want(http.StatusOK, "GET", "/v1/queues/a", ""))
 	if got.Status.Leader != "n1" || got.Live == nil || got.Live.Ready != 3 {
 		t.Errorf("%+v", got)
 	}
-	list := decoded[List[Queue]](t, r.want(http.StatusOK, "GET", "/v1/queues", ""))
+	list := decoded[List[status.Queue]](t, r.want(http.StatusOK, "GET", "/v1/queues", ""))
 	if q := list.Items[0]; q.Status.Leader != "n1" || q.Live.Term != 5 {
 		t.Errorf("%+v", q)
 	}
 	c.Down(1)
 	r.others[0] = c.Facts[0]
-	got = decoded[Queue](t, r.want(http.StatusOK, "GET", "/v1/queues/a", ""))
+	got = decoded[status.Queue](t, r.want(http.StatusOK, "GET", "/v1/queues/a", ""))
 	if got.Status.Leader != "n1" || got.Live != nil {
 		t.Errorf("%+v", got)
 	}
-	r.live[7] = Live{Leader: "n2", Term: 6}
-	if got := decoded[Queue](t, r.want(http.StatusOK, "GET", "/v1/queues/a", "")); got.Status.Leader != "n2" {
+	r.live[7] = status.Live{Leader: "n2", Term: 6}
+	if got := decoded[status.Queue](t, r.want(http.StatusOK, "GET", "/v1/queues/a", "")); got.Status.Leader != "n2" {
 		t.Errorf("%+v", got)
 	}
-	if n := decoded[Member](t, r.want(http.StatusOK, "GET", "/v1/nodes/n1", "")); n.Live == nil || n.Live.Reached {
+	if n := decoded[status.Member](t, r.want(http.StatusOK, "GET", "/v1/nodes/n1", "")); n.Live == nil || n.Live.Reached {
 		t.Errorf("%+v", n)
 	}
 }

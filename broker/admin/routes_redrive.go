@@ -25,7 +25,7 @@ func (s *queueRoutes) redriveRoutes() []httpapi.Route {
 	})}
 }
 
-func (s *queueRoutes) redrive(c *httpapi.Call) (res RedriveResponse, err error) {
+func (s *queueRoutes) redrive(c *httpapi.Call) (res status.RedriveResponse, err error) {
 	r, err := parseRedrive(c)
 	if err != nil {
 		return res, err
@@ -56,7 +56,7 @@ func (s *queueRoutes) redrive(c *httpapi.Call) (res RedriveResponse, err error) 
 	return res, nil
 }
 
-func parseRedrive(c *httpapi.Call) (r Redrive, err error) {
+func parseRedrive(c *httpapi.Call) (r status.Redrive, err error) {
 	for _, p := range []struct {
 		name  string
 		least uint64
@@ -88,7 +88,7 @@ func parseRedrive(c *httpapi.Call) (r Redrive, err error) {
 }
 
 // findTargets sets the uids of a redrive. It checks a permission before it tells whether a queue exists.
-func (s *queueRoutes) findTargets(c *httpapi.Call, r *Redrive) error {
+func (s *queueRoutes) findTargets(c *httpapi.Call, r *status.Redrive) error {
 	who, err := c.Principal()
 	if err != nil {
 		return err

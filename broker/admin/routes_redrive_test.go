@@ -11,20 +11,21 @@ import (
 	"weida/broker/endpoint"
 	"weida/broker/internal/access"
 	"weida/broker/wire"
+	"weida/internal/admin/status"
 )
 
 // redrivingNode records the redrives that it is asked for.
 type redrivingNode struct {
 	Node
-	asked chan Redrive
+	asked chan status.Redrive
 }
 
 // Redrive moves two messages. With a count, the target is then full.
-func (n redrivingNode) Redrive(_ context.Context, r Redrive) (RedriveResponse, error) {
+func (n redrivingNode) Redrive(_ context.Context, r status.Redrive) (status.RedriveResponse, error) {
 	if n.asked <- r; r.Count != 0 {
-		return RedriveResponse{Moved: 2}, &wire.Error{Code: wire.QueueFull, Detail: "it is full"}
+		return status.RedriveResponse{Moved: 2}, &wire.Error{Code: wire.QueueFull, Detail: "it is full"}
 	}
-	return RedriveResponse{Moved: 2, Done: true}, nil
+	return status.RedriveResponse{Moved: 2, Done: true}, nil
 }
 
 func newPolicyRig(t *testing.T, prepare func(*handler)) *apiRig {
@@ -35,12 +36,12 @@ func newPolicyRig(t *testing.T, prepare func(*handler)) *apiRig {
 
 func TestRedriveRoute(t *testing.T) {
 	t.Parallel()
-	asked := make(chan Redrive, 1)
-	r := newPolicyRig(t, func(h *handler) { h.observer.node = complete(redrivingNode{h.observer.node, asked}, nil) })
+	asked := make(chan status.Redrive, 1)
+	r := newPolicyRig(t, func(h *handler) { h.observer.node = redrivingNode{h.observer.node, asked} })
 	uid := make(map[string]uint64)
 	for name, target := range map[string]string{"d": "", "mine": "d", "theirs": "d", "other": ""} {
 		a := r.want(http.StatusCreated, "PUT", "/v1/queues/"+name, `{"spec":{"delivery":{"deadLetterQueue":"`+target+`"}}}`)
-		uid[name] = decoded[Queue](t, a).Metadata.UID
+		uid[name] = decoded[status.Queue](t, a).Metadata.UID
 	}
 	app := r.add("app", endpoint.RoleClient, access.Permissions{
 		Admin: []string{"d", "theirs"}, Consume: []string{"d"}, Publish: []string{"mine", "o*"},
@@ -49,10 +50,10 @@ func TestRedriveRoute(t *testing.T) {
 	for _, c := range []struct {
 		query  string
 		status int
-		want   *Redrive
+		want   *status.Redrive
 	}{
-		{"", http.StatusOK, &Redrive{Allowed: []uint64{uid["mine"]}, Denied: []uint64{uid["theirs"]}}},
-		{"to=other&from=x&start=3&end=9&dryRun=1", http.StatusOK, &Redrive{
+		{"", http.StatusOK, &status.Redrive{Allowed: []uint64{uid["mine"]}, Denied: []uint64{uid["theirs"]}}},
+		{"to=other&from=x&start=3&end=9&dryRun=1", http.StatusOK, &status.Redrive{
 			To: uid["other"], From: "x", Start: 3, End: 9, DryRun: true,
 		}},
 		{"to=theirs", http.StatusForbidden, nil},

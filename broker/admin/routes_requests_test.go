@@ -119,7 +119,8 @@ func TestEscapes(t *testing.T) {
 		`"\ud83d\ude00"`: "😀", `"a\u002fb"`: "a/b", `"\\ud800"`: `\ud800`, `"\"\/"`: `"/`, `"\uFFFD"`: "\uFFFD",
 		`"\u00fc"`: "ü",
 	} {
-		got := decoded[Queue](t, r.want(http.StatusCreated, "POST", "/v1/queues", `{"metadata":{"name":`+body+`},"spec":{}}`))
+		got := decoded[status.Queue](t,
+			r.want(http.StatusCreated, "POST", "/v1/queues", `{"metadata":{"name":`+body+`},"spec":{}}`))
 		if got.Metadata.Name != want {
 			t.Errorf("%s is %q", body, got.Metadata.Name)
 		}
@@ -254,9 +255,9 @@ func TestEveryFieldIsRead(t *testing.T) {
 // A response can be sent back as a request, so every field of a resource is also a field of its request.
 func TestAnswersAreRequests(t *testing.T) {
 	pairs := [][2]reflect.Type{
-		{reflect.TypeFor[Queue](), reflect.TypeFor[request[control.QueueSpec]]()},
+		{reflect.TypeFor[status.Queue](), reflect.TypeFor[request[control.QueueSpec]]()},
 		{reflect.TypeFor[control.Queue](), reflect.TypeFor[request[control.QueueSpec]]()},
-		{reflect.TypeFor[Connector](), reflect.TypeFor[request[control.ConnectorSpec]]()},
+		{reflect.TypeFor[status.Connector](), reflect.TypeFor[request[control.ConnectorSpec]]()},
 		{reflect.TypeFor[control.Connector](), reflect.TypeFor[request[control.ConnectorSpec]]()},
 		{reflect.TypeFor[control.Metadata](), reflect.TypeFor[requestMeta]()},
 	}

@@ -251,7 +251,7 @@ func (s *resourceRoutes) one(w http.ResponseWriter, c *httpapi.Call, k *kind) er
 		seen = s.presenter(c.Context(), reg)
 	}
 	view := k.view(seen, &reg, i)
-	if q, ok := view.(*Queue); ok {
+	if q, ok := view.(*status.Queue); ok {
 		s.node.ReadState(func(state *control.State) { q.Status.UntakenDefaults = state.UntakenDefaults(c.Name) })
 	}
 	httpapi.WriteJSON(w, http.StatusOK, redacted(who, view))

@@ -27,7 +27,7 @@ const connectorSpec = `{"protocol":"file","direction":"sink","address":"/var/out
 // A change is answered with what was committed, at the index of its entry.
 func TestApplyMakesChangesAndRepeats(t *testing.T) {
 	r := newRig(t, Options{})
-	made := decoded[Queue](t, r.want(http.StatusCreated, "PUT", "/v1/queues/a", `{"spec":{}}`))
+	made := decoded[status.Queue](t, r.want(http.StatusCreated, "PUT", "/v1/queues/a", `{"spec":{}}`))
 	m := made.Metadata
 	if m.UID != r.version() || m.ResourceVersion != m.UID || m.Generation != 1 || made.Spec.Replicas != 1 {
 		t.Errorf("made as %+v", made)
@@ -35,16 +35,16 @@ func TestApplyMakesChangesAndRepeats(t *testing.T) {
 	if made.Changed == nil || !*made.Changed || made.Status.Phase != control.Pending || made.Live != nil {
 		t.Errorf("want only the committed spec: %+v", made)
 	}
-	again := decoded[Queue](t, r.want(http.StatusOK, "PUT", "/v1/queues/a", `{"spec":{}}`))
+	again := decoded[status.Queue](t, r.want(http.StatusOK, "PUT", "/v1/queues/a", `{"spec":{}}`))
 	if *again.Changed || again.Metadata != m {
 		t.Errorf("the same again is %+v, was %+v", again.Metadata, m)
 	}
-	changed := decoded[Queue](t, r.want(http.StatusOK, "PUT", "/v1/queues/a", `{"spec":{"limits":{"messages":9}}}`))
+	changed := decoded[status.Queue](t, r.want(http.StatusOK, "PUT", "/v1/queues/a", `{"spec":{"limits":{"messages":9}}}`))
 	if !*changed.Changed || changed.Metadata.Generation != 2 || changed.Metadata.ResourceVersion != r.version() ||
 		changed.Metadata.UID != m.UID || changed.Spec.Limits.Messages != 9 {
 		t.Errorf("changed to %+v", changed)
 	}
-	got := decoded[Queue](t, r.want(http.StatusOK, "GET", "/v1/queues/a", ""))
+	got := decoded[status.Queue](t, r.want(http.StatusOK, "GET", "/v1/queues/a", ""))
 	if changed.Changed = nil; !reflect.DeepEqual(got, changed) {
 		t.Errorf("got %+v, want %+v", got, changed)
 	}
@@ -58,7 +58,7 @@ func TestCreate(t *testing.T) {
 	if now, ok := e.Now.(map[string]any); !ok || now["kind"] != "Queue" {
 		t.Errorf("the current resource is %v", e.Now)
 	}
-	c := decoded[Connector](t, r.want(http.StatusCreated, "POST", "/v1/connectors",
+	c := decoded[status.Connector](t, r.want(http.StatusCreated, "POST", "/v1/connectors",
 		`{"kind":"Connector","metadata":{"name":"a"},"spec":`+connectorSpec+`}`))
 	if c.Spec.Policy["rotate"] != "day" || c.Kind != control.KindConnector {
 		t.Errorf("made %+v", c)
@@ -72,11 +72,11 @@ func TestCreate(t *testing.T) {
 // Of two changes that expect the same version one wins, and the loser is told both versions.
 func TestExpectedVersion(t *testing.T) {
 	r := newRig(t, Options{})
-	v := decoded[Queue](t, r.want(http.StatusCreated, "PUT", "/v1/queues/a?expectedVersion=0", `{"spec":{}}`)).
+	v := decoded[status.Queue](t, r.want(http.StatusCreated, "PUT", "/v1/queues/a?expectedVersion=0", `{"spec":{}}`)).
 		Metadata.ResourceVersion
 	spec := func(n int) string { return fmt.Sprintf(`{"spec":{"limits":{"messages":%d}}}`, n) }
 	target := fmt.Sprintf("/v1/queues/a?expectedVersion=%d", v)
-	won := decoded[Queue](t, r.want(http.StatusOK, "PUT", target, spec(1))).Metadata.ResourceVersion
+	won := decoded[status.Queue](t, r.want(http.StatusOK, "PUT", target, spec(1))).Metadata.ResourceVersion
 	e := r.refused(http.StatusConflict, "E5001", "PUT", target, spec(2))
 	for _, n := range []uint64{v, won} {
 		if !strings.Contains(e.Detail, fmt.Sprint(n)) {
@@ -108,7 +108,7 @@ func TestExpectedVersion(t *testing.T) {
 // What get prints can be applied: status and what the node sets are passed over.
 func TestApplyWhatGetGave(t *testing.T) {
 	r := newRig(t, Options{})
-	uid := decoded[Queue](t, r.want(http.StatusCreated, "PUT", "/v1/queues/a", `{"spec":{}}`)).Metadata.UID
+	uid := decoded[status.Queue](t, r.want(http.StatusCreated, "PUT", "/v1/queues/a", `{"spec":{}}`)).Metadata.UID
 	r.want(http.StatusCreated, "PUT", "/v1/connectors/c", `{"spec":`+connectorSpec+`}`)
 	r.apply(control.Command{Rules: 1, Observe: &control.Observe{
 		Kind: control.KindQueue, UID: uid, Generation: 1, Status: control.Status{
@@ -116,7 +116,7 @@ func TestApplyWhatGetGave(t *testing.T) {
 			Placement: []control.Replica{{Node: "n", Disk: "d", Owner: true}}, Conditions: []control.Condition{},
 		},
 	}})
-	r.live[uid] = Live{Leader: "n1", Term: 1, In: 3, Ready: 3}
+	r.live[uid] = status.Live{Leader: "n1", Term: 1, In: 3, Ready: 3}
 	for _, target := range []string{"/v1/queues/a", "/v1/connectors/c"} {
 		got := r.want(http.StatusOK, "GET", target, "")
 		back := r.want(http.StatusOK, "PUT", target, string(got.body))
@@ -131,17 +131,20 @@ func TestApplyWhatGetGave(t *testing.T) {
 func TestDelete(t *testing.T) {
 	r := newRig(t, Options{})
 	r.want(http.StatusCreated, "PUT", "/v1/queues/a", `{"spec":{}}`)
-	q := decoded[Queue](t, r.want(http.StatusAccepted, "DELETE", "/v1/queues/a?drainDeadline=30s", ""))
+	q := decoded[status.Queue](t, r.want(http.StatusAccepted, "DELETE", "/v1/queues/a?drainDeadline=30s", ""))
 	if q.Metadata.DrainUntil-q.Metadata.DeletionTimestamp != 30_000 || q.Status.Phase != control.Deleting || !*q.Changed {
 		t.Errorf("deleted as %+v", q)
 	}
-	if q = decoded[Queue](t, r.want(http.StatusAccepted, "DELETE", "/v1/queues/a?drainDeadline=1h", "")); *q.Changed {
+	if q = decoded[status.Queue](t,
+		r.want(http.StatusAccepted, "DELETE", "/v1/queues/a?drainDeadline=1h", "")); *q.Changed {
 		t.Errorf("the end of draining went away: %+v", q)
 	}
-	if q = decoded[Queue](t, r.want(http.StatusAccepted, "DELETE", "/v1/queues/a?drainDeadline=0s", "")); !*q.Changed {
+	if q = decoded[status.Queue](t,
+		r.want(http.StatusAccepted, "DELETE", "/v1/queues/a?drainDeadline=0s", "")); !*q.Changed {
 		t.Errorf("the end of draining did not come nearer: %+v", q)
 	}
-	if got := decoded[Queue](t, r.want(http.StatusOK, "GET", "/v1/queues/a", "")); got.Status.Phase != control.Deleting {
+	if got := decoded[status.Queue](t,
+		r.want(http.StatusOK, "GET", "/v1/queues/a", "")); got.Status.Phase != control.Deleting {
 		t.Errorf("get shows %+v", got)
 	}
 	r.refused(http.StatusConflict, "E5005", "PUT", "/v1/queues/a", `{"spec":{}}`)
@@ -158,7 +161,7 @@ func TestDelete(t *testing.T) {
 	// The record goes; a queue of that name is another one.
 	r.apply(control.Command{Rules: 1, Remove: &control.Remove{Kind: control.KindQueue, UID: q.Metadata.UID}})
 	r.refused(http.StatusNotFound, "E5004", "GET", "/v1/queues/a", "")
-	again := decoded[Queue](t, r.want(http.StatusCreated, "PUT", "/v1/queues/a", `{"spec":{}}`))
+	again := decoded[status.Queue](t, r.want(http.StatusCreated, "PUT", "/v1/queues/a", `{"spec":{}}`))
 	if again.Metadata.UID == q.Metadata.UID || again.Metadata.Generation != 1 {
 		t.Errorf("made again as %+v", again.Metadata)
 	}
@@ -220,8 +223,8 @@ func TestNames(t *testing.T) {
 	names := []string{"a/b", "..", ".", "//", "a b", "ü", "%2F", "?x=1", "#", "a;b", `"`, "+", "queues", "a\u2028b", "<b>"}
 	for _, name := range names {
 		target := "/v1/queues/" + url.PathEscape(name)
-		made := decoded[Queue](t, r.want(http.StatusCreated, "PUT", target, `{"spec":{}}`))
-		got := decoded[Queue](t, r.want(http.StatusOK, "GET", target, ""))
+		made := decoded[status.Queue](t, r.want(http.StatusCreated, "PUT", target, `{"spec":{}}`))
+		got := decoded[status.Queue](t, r.want(http.StatusOK, "GET", target, ""))
 		if made.Metadata.Name != name || got.Metadata.Name != name {
 			t.Errorf("%q is %q and %q", name, made.Metadata.Name, got.Metadata.Name)
 		}
@@ -245,7 +248,7 @@ func TestLists(t *testing.T) {
 	type list struct {
 		Kind            string
 		ResourceVersion uint64
-		Items           []Queue
+		Items           []status.Queue
 		Next            string
 	}
 	if l := decoded[list](t, r.want(http.StatusOK, "GET", "/v1/queues", "")); l.Kind != "QueueList" || l.Items == nil {
@@ -290,13 +293,13 @@ func TestLists(t *testing.T) {
 // Leader, term and depth are merged in when read, and never kept.
 func TestLive(t *testing.T) {
 	r := newRig(t, Options{})
-	uid := decoded[Queue](t, r.want(http.StatusCreated, "PUT", "/v1/queues/a", `{"spec":{}}`)).Metadata.UID
-	want := Live{
+	uid := decoded[status.Queue](t, r.want(http.StatusCreated, "PUT", "/v1/queues/a", `{"spec":{}}`)).Metadata.UID
+	want := status.Live{
 		Leader: "n1", Term: 3, In: 10, Ready: 2, Unsettled: 1, Accepted: 4, Rejected: 2, Purged: 1, Trouble: "read only",
 	}
 	r.live[uid] = want
 	before := r.version()
-	got := decoded[Queue](t, r.want(http.StatusOK, "GET", "/v1/queues/a", ""))
+	got := decoded[status.Queue](t, r.want(http.StatusOK, "GET", "/v1/queues/a", ""))
 	if got.Live == nil || *got.Live != want {
 		t.Errorf("live is %+v", got.Live)
 	}
@@ -351,7 +354,7 @@ func TestNotCommittedOrIndeterminate(t *testing.T) {
 	body := `{"spec":{"limits":{"messages":5}}}`
 	r.refused(http.StatusGatewayTimeout, "E5008", "PUT", "/v1/queues/a", body)
 	r.after = nil
-	q := decoded[Queue](t, r.want(http.StatusOK, "PUT", "/v1/queues/a", body))
+	q := decoded[status.Queue](t, r.want(http.StatusOK, "PUT", "/v1/queues/a", body))
 	if *q.Changed || q.Spec.Limits.Messages != 5 {
 		t.Errorf("again it is %+v", q)
 	}

@@ -32,10 +32,10 @@ const (
 // Event is the data of one server-sent event. The event's id is the resource version, and is sent only with the last
 // change of an entry. A client that resumes after an id therefore misses nothing and gets nothing twice.
 type Event struct {
-	Type            EventType  `json:"type"`
-	ResourceVersion uint64     `json:"resourceVersion"`
-	Object          any        `json:"object,omitempty"` // the resource; nil for progress and ended
-	Error           *ErrorBody `json:"error,omitempty"`  // of ended
+	Type            status.EventType  `json:"type"`
+	ResourceVersion uint64            `json:"resourceVersion"`
+	Object          any               `json:"object,omitempty"` // the resource; nil for progress and ended
+	Error           *status.ErrorBody `json:"error,omitempty"`  // of ended
 }
 
 // eventStream describes the response to a watch.
@@ -178,7 +178,7 @@ func (s *stream) send(n Node) (more bool, err error) {
 		if c.Kind == s.kind.Kind && maySee(who, c) {
 			s.put(Event{Type: c.Type, ResourceVersion: c.Version, Object: redacted(who, c.Object)}, last)
 		} else if last && s.open {
-			s.put(Event{Type: Progress, ResourceVersion: c.Version}, true)
+			s.put(Event{Type: status.Progress, ResourceVersion: c.Version}, true)
 		}
 	}
 	more, s.at = piece.UpTo > s.at, piece.UpTo
@@ -202,7 +202,7 @@ func (s *stream) beat() error {
 	if s.at == s.sent {
 		return s.comment()
 	}
-	s.put(Event{Type: Progress, ResourceVersion: s.at}, true)
+	s.put(Event{Type: status.Progress, ResourceVersion: s.at}, true)
 	return s.flush()
 }
 
@@ -216,7 +216,7 @@ var errEnded = errors.New("the watch has ended")
 // end sends the reason why the watch ends.
 func (s *stream) end(why *httpapi.Refusal) error {
 	body := why.Body()
-	s.put(Event{Type: Ended, ResourceVersion: s.at, Error: &body.ErrorBody}, false)
+	s.put(Event{Type: status.Ended, ResourceVersion: s.at, Error: &body.ErrorBody}, false)
 	return errors.Join(errEnded, s.flush())
 }
 

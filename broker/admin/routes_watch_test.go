@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"weida/broker/control"
+	"weida/internal/admin/status"
 )
 
 // sse reads the events of one watch.
@@ -30,7 +31,7 @@ type sse struct {
 type told struct {
 	Event
 	id     uint64 // 0: none
-	object Queue
+	object status.Queue
 }
 
 // watching opens a watch over a connection of its own.
@@ -66,7 +67,7 @@ func (s *sse) next() *told {
 				s.t.Fatal(err)
 			}
 		case "event":
-			e.Type = EventType(value)
+			e.Type = status.EventType(value)
 		case "data":
 			typ := e.Type
 			e.Object = &e.object
@@ -148,14 +149,14 @@ func TestWatchFollows(t *testing.T) {
 				}
 				want := r.changesAfter(s.last)[0]
 				e := s.next()
-				for e != nil && e.Type == Progress {
+				for e != nil && e.Type == status.Progress {
 					e = s.next()
 				}
 				if e == nil || e.ResourceVersion != want.Version || e.Type != want.Type || e.id != want.Version ||
 					e.object.Metadata.Name != want.Object.(*control.Queue).Metadata.Name {
 					t.Fatalf("seed %d: told %+v, want version %d %s", seed, e, want.Version, want.Type)
 				}
-				if e.Type == Deleted {
+				if e.Type == status.Deleted {
 					delete(have, e.object.Metadata.Name)
 				} else {
 					have[e.object.Metadata.Name] = e.object.Metadata.ResourceVersion
@@ -174,7 +175,7 @@ func TestWatchFollows(t *testing.T) {
 }
 
 // changesAfter returns the history of queues after a version.
-func (r *rig) changesAfter(v uint64) (list []Change) {
+func (r *rig) changesAfter(v uint64) (list []status.Change) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, c := range r.history {
@@ -200,7 +201,7 @@ func TestWatchCompacted(t *testing.T) {
 			t.Errorf("refused with %s", e.Message)
 		}
 		s := watching(t, dial(), "/v1/queues?watch=1&resourceVersion=6")
-		if e := s.next(); e.ResourceVersion != 7 || e.Type != Added {
+		if e := s.next(); e.ResourceVersion != 7 || e.Type != status.Added {
 			t.Errorf("told %+v", e)
 		}
 		// The watcher does not read, so the node's write blocks while the history is evicted.
@@ -215,7 +216,7 @@ func TestWatchCompacted(t *testing.T) {
 		r.mu.Unlock()
 		r.want(http.StatusCreated, "PUT", "/v1/queues/late", `{"spec":{}}`)
 		end := s.next()
-		if end == nil || end.Type != Ended || end.Error == nil || end.Error.Code != "E5010" || end.id != 0 {
+		if end == nil || end.Type != status.Ended || end.Error == nil || end.Error.Code != "E5010" || end.id != 0 {
 			t.Fatalf("ended with %+v", end)
 		}
 		if more := s.next(); more != nil {
@@ -259,7 +260,7 @@ func TestWatchBeats(t *testing.T) {
 			if e == nil {
 				t.Fatal("the watch ended")
 			}
-			if e.Type == Added {
+			if e.Type == status.Added {
 				if e.ResourceVersion != 7 {
 					t.Errorf("told %+v", e)
 				}
@@ -275,7 +276,7 @@ func TestWatchEndsWithTheNode(t *testing.T) {
 		r := newRig(t, Options{})
 		s := watching(t, dialed(t, r.h)(), "/v1/connectors?watch=1")
 		close(r.done)
-		if e := s.next(); e == nil || e.Type != Ended || e.Error.Code != "E2004" {
+		if e := s.next(); e == nil || e.Type != status.Ended || e.Error.Code != "E2004" {
 			t.Errorf("told %+v", e)
 		}
 	})
@@ -307,20 +308,20 @@ func TestWatchIDs(t *testing.T) {
 		r := newRig(t, Options{})
 		q := &control.Queue{Kind: control.KindQueue}
 		r.index = 30
-		r.history = []Change{
-			{Version: 10, Type: Added, Kind: control.KindQueue, Object: q},
-			{Version: 10, Type: Modified, Kind: control.KindQueue, Object: q},
-			{Version: 20, Type: Added, Kind: control.KindQueue, Object: q},
-			{Version: 20, Type: Modified, Kind: control.KindNode, Object: &control.Node{}},
-			{Version: 21, Type: Modified, Kind: control.KindNode, Object: &control.Node{}},
-			{Version: 30, Type: Deleted, Kind: control.KindQueue, Object: q},
+		r.history = []status.Change{
+			{Version: 10, Type: status.Added, Kind: control.KindQueue, Object: q},
+			{Version: 10, Type: status.Modified, Kind: control.KindQueue, Object: q},
+			{Version: 20, Type: status.Added, Kind: control.KindQueue, Object: q},
+			{Version: 20, Type: status.Modified, Kind: control.KindNode, Object: &control.Node{}},
+			{Version: 21, Type: status.Modified, Kind: control.KindNode, Object: &control.Node{}},
+			{Version: 30, Type: status.Deleted, Kind: control.KindQueue, Object: q},
 		}
 		r.state.Apply(30, control.Command{Remove: &control.Remove{Kind: control.KindQueue, UID: 1}})
 		s := watching(t, dialed(t, r.h)(), "/v1/queues?watch=1&resourceVersion=0")
 		for _, want := range []struct {
-			typ EventType
+			typ status.EventType
 			id  uint64
-		}{{Added, 0}, {Modified, 10}, {Added, 0}, {Progress, 20}, {Deleted, 30}} {
+		}{{status.Added, 0}, {status.Modified, 10}, {status.Added, 0}, {status.Progress, 20}, {status.Deleted, 30}} {
 			if e := s.next(); e == nil || e.Type != want.typ || e.id != want.id {
 				t.Errorf("told %+v, want %+v", e, want)
 			}
@@ -370,7 +371,8 @@ func TestWatchQuery(t *testing.T) {
 func TestDryRun(t *testing.T) {
 	r := newRig(t, Options{})
 	v := r.version()
-	got := decoded[Queue](t, r.want(http.StatusOK, "PUT", "/v1/queues/a?dryRun=1", `{"spec":{"limits":{"messages":3}}}`))
+	got := decoded[status.Queue](t,
+		r.want(http.StatusOK, "PUT", "/v1/queues/a?dryRun=1", `{"spec":{"limits":{"messages":3}}}`))
 	if got.DryRun == nil || !*got.DryRun || !*got.Changed || got.Spec.Replicas != 1 || got.Spec.Limits.Messages != 3 {
 		t.Errorf("would be %+v", got)
 	}
@@ -383,11 +385,11 @@ func TestDryRun(t *testing.T) {
 		t.Errorf("a dry run proposed %+v", r.asked)
 	}
 	r.want(http.StatusCreated, "PUT", "/v1/queues/a", `{"spec":{}}`)
-	same := decoded[Queue](t, r.want(http.StatusOK, "PUT", "/v1/queues/a?dryRun=1", `{"spec":{}}`))
+	same := decoded[status.Queue](t, r.want(http.StatusOK, "PUT", "/v1/queues/a?dryRun=1", `{"spec":{}}`))
 	if *same.Changed {
 		t.Errorf("the same again would change %+v", same)
 	}
-	gone := decoded[Queue](t, r.want(http.StatusOK, "DELETE", "/v1/queues/a?dryRun=1&drainDeadline=3s", ""))
+	gone := decoded[status.Queue](t, r.want(http.StatusOK, "DELETE", "/v1/queues/a?dryRun=1&drainDeadline=3s", ""))
 	if gone.Metadata.DrainUntil != 1700000003000 || gone.Status.Phase != control.Deleting {
 		t.Errorf("would be %+v", gone)
 	}
@@ -395,7 +397,7 @@ func TestDryRun(t *testing.T) {
 	text := r.want(http.StatusOK, "PUT", "/v1/queues/a?dryRun=1", `{"spec":{"limits":{"messages":9}}}`).body
 	text = []byte(strings.Replace(string(text), `"resourceVersion":`+strconv.FormatUint(r.version()+1, 10),
 		`"resourceVersion":0`, 1))
-	now := decoded[Queue](t, r.want(http.StatusOK, "PUT", "/v1/queues/a", string(text)))
+	now := decoded[status.Queue](t, r.want(http.StatusOK, "PUT", "/v1/queues/a", string(text)))
 	if now.Spec.Limits.Messages != 9 || now.Metadata.DeletionTimestamp != 0 {
 		t.Errorf("the current resource is %+v", now)
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/quic-go/quic-go"
 
 	"weida/broker/endpoint"
+	"weida/broker/internal/bodystream"
 )
 
 // pair is a connection with both its ends.
@@ -100,8 +101,8 @@ func TestBodyStreams(t *testing.T) {
 		}
 		return uint64(s.StreamID())
 	}
-	var b endpoint.BodyStreams
-	go b.Serve(w.ctx, there)
+	var b bodystream.Set
+	go b.Serve(w.ctx, func(ctx context.Context) (bodystream.Stream, error) { return there.AcceptUniStream(ctx) })
 	read := func(id uint64, want string) {
 		t.Helper()
 		s, err := b.Take(w.ctx, id)

@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"weida/broker/admin"
 	"weida/broker/control"
 	"weida/cmd/weida/internal/exit"
 	"weida/internal/testbed/tier"
@@ -36,11 +35,19 @@ func (s restoreSite) apply(name, spec, where string) {
 	s.run(0, "", "apply --wait -f "+manifest+where)
 }
 
-func (s restoreSite) peek(queue, where string) (list []admin.Message) {
+// peeked is a line of `weida peek -o json`.
+type peeked struct {
+	Attempt                  uint64
+	Headers                  map[string]string
+	DelaySeconds, TTLSeconds float64
+	Dead                     string
+}
+
+func (s restoreSite) peek(queue, where string) (list []peeked) {
 	s.t.Helper()
 	for line := range strings.Lines(s.run(0, "", "peek -o json --count 1000 "+queue+where)) {
 		if strings.HasPrefix(line, "{") {
-			list = append(list, admin.Message{})
+			list = append(list, peeked{})
 			s.check(json.Unmarshal([]byte(line), &list[len(list)-1]))
 		}
 	}

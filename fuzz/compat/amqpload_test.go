@@ -11,8 +11,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/rabbitmq/amqp091-go"
 
-	"weida/broker/admin"
 	amqpledger "weida/fuzz/internal/ledger"
+	"weida/internal/admin/status"
 )
 
 // The names that the AMQP load declares.
@@ -197,7 +197,7 @@ func (a *amqpLedger) deliver(queue string, d amqp091.Delivery) uint64 {
 func (a *amqpLedger) awaitComplete() {
 	eventually(a.c.t, "the confirmed AMQP messages are delivered", func() error { return errors.Join(a.Check(true)...) })
 	for _, queue := range []string{amqpQueue, amqpDeadQueue} {
-		a.c.awaitLive(queue, "has stored each message once", func(l admin.Live) bool {
+		a.c.awaitLive(queue, "has stored each message once", func(l status.Live) bool {
 			return l.Accepted+l.DeadLettered == l.In && l.In == a.count(queue)
 		})
 		a.c.t.Logf("%s: %d delivered", queue, a.count(queue))

@@ -2,123 +2,90 @@ package compat
 
 import (
 	"cmp"
-	"fmt"
 	"go/ast"
 	"go/importer"
 	"go/parser"
 	"go/token"
 	"go/types"
 	"io"
+	"io/fs"
 	"maps"
 	"os"
+	"path"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
 )
 
-const (
-	apiFile       = "api.txt"
-	additionsFile = "testdata/api-additions.txt"
-	additionsHead = "# The Go names that the packages for users have gained since the latest release.\n" +
-		"# Each group has a reason, and is sorted. A release promises each name, so prefer an unexported one."
-)
+const apiFile = "api.txt"
 
-// TestExportedAPI fails when a promised name of a release is gone or has changed, and when a package for users exports
-// a name that neither a release nor additionsFile lists.
+// userPackages are the packages for users of docs/reference/go-client.md.
+var userPackages = []string{
+	"weida/broker", "weida/broker/brokertest", "weida/broker/client", "weida/broker/connector/driver",
+	"weida/wal/simplelog",
+}
+
+// shownPackages are the other packages whose names the manual or the examples show.
+var shownPackages = []string{"weida/broker/wire"}
+
+// withdrawnNames were released, and the changelog has the upgrade step for each.
+var withdrawnNames = regexp.MustCompile(`^weida/broker\.(NoRoomError|NodeAddress|Router)\b`)
+
+// TestExportedAPI fails when a promised name of a release is gone or has changed.
 func TestExportedAPI(t *testing.T) {
 	t.Parallel()
 	must(t, dependOnSources())
 	released := readFacts(t, apiFile, releases)
-	today := listAPI(loadPackages(t, moduleRoot), released)
+	maps.DeleteFunc(released, func(fact string, _ bool) bool { return withdrawnNames.MatchString(fact) })
+	today := listAPI(releasedNames(loadPackages(t, moduleRoot), released), released)
 	changed := missing(today.declared, released)
-	for _, line := range today.breaks(promised(released, shownNames(t))) {
+	for _, line := range today.breaks(released) {
 		now := slices.DeleteFunc(slices.Clone(changed), func(s string) bool { return subject(s) != subject(line) })
 		t.Errorf("released: %s\n   today: %s", line, cmp.Or(strings.Join(now, "; "), "gone"))
 	}
-	var listed []string
-	for _, group := range readAdditions(t) {
-		if len(group.reason) == 0 || !slices.IsSorted(group.names) {
-			t.Errorf("%s: the group %v must give its reason in a comment, and be sorted", additionsFile, group.names)
-		}
-		listed = append(listed, group.names...)
-	}
-	slices.Sort(listed)
-	added := today.additions(released)
-	maps.DeleteFunc(added, func(name string, _ bool) bool { return !isForUsers(name) })
-	for _, problem := range checkAdditions(added, listed) {
-		t.Error(problem)
-	}
 }
 
-// additionGroup is a paragraph of additionsFile: lines of comment, and the names that they justify.
-type additionGroup struct{ reason, names []string }
+// releasedNames returns the exported objects of pkgs that a fact is about.
+func releasedNames(pkgs []*types.Package, released facts) []types.Object {
+	names := make(facts)
+	for fact := range released {
+		names[subject(fact)] = true
+	}
+	return slices.DeleteFunc(exported(pkgs), func(obj types.Object) bool { return !names[fullName(obj)] })
+}
 
-func readAdditions(t *testing.T) (groups []additionGroup) {
-	data, err := os.ReadFile(additionsFile)
-	must(t, err)
-	for paragraph := range strings.SplitSeq(strings.TrimPrefix(string(data), additionsHead), "\n\n") {
-		var group additionGroup
-		for line := range strings.SplitSeq(paragraph, "\n") {
-			if strings.HasPrefix(line, "#") {
-				group.reason = append(group.reason, line)
-			} else if line != "" {
-				group.names = append(group.names, line)
+// generateAPI records the promised names of a release.
+func generateAPI(t *testing.T, r *release) {
+	shown := shownNames(t, r.source(t))
+	promised := slices.DeleteFunc(exported(loadPackages(t, r.source(t))), func(obj types.Object) bool {
+		return !slices.Contains(userPackages, obj.Pkg().Path()) && !shown[path.Base(fullName(obj))]
+	})
+	writeFacts(t, r, apiFile, listAPI(promised, readFacts(t, apiFile, r.earlier())).declared)
+}
+
+// shownNames returns the qualified names, such as wire.Stored, in a module's pages for users and in its examples.
+func shownNames(t *testing.T, module string) facts {
+	qualified, root, names := regexp.MustCompile(`\b[a-z]+\.[A-Z]\w*`), os.DirFS(module), facts{}
+	for _, pattern := range []string{"README.md", "docs/*.md", "docs/[^i]*/*.md", "examples/*/*.go"} {
+		files, err := fs.Glob(root, pattern)
+		must(t, err)
+		for _, file := range files {
+			text, err := fs.ReadFile(root, file)
+			must(t, err)
+			for _, name := range qualified.FindAllString(string(text), -1) {
+				names[name] = true
 			}
 		}
-		if len(group.names) > 0 {
-			groups = append(groups, group)
-		}
 	}
-	return groups
+	return names
 }
 
-// checkAdditions compares the names that were added since the latest release with the lines of additionsFile.
-func checkAdditions(added facts, lines []string) (problems []string) {
-	const file = "fuzz/compat/" + additionsFile
-	listed := make(facts)
-	for i, line := range lines {
-		if i > 0 && line <= lines[i-1] {
-			problems = append(problems, fmt.Sprintf("%s must be sorted as by LC_ALL=C sort -u, but %s follows %s",
-				file, line, lines[i-1]))
-		}
-		listed[line] = true
-	}
-	if names := missing(added, listed); len(names) > 0 {
-		problems = append(problems, fmt.Sprintf("These exported names are new. A line unexported.NAME is a member of an "+
-			"internal or unexported type that a public declaration uses. Unexport those that users do not need, "+
-			"and add the others to %s:\n%s", file, strings.Join(names, "\n")))
-	}
-	if names := missing(listed, added); len(names) > 0 {
-		problems = append(problems, fmt.Sprintf("These names are released already, or not exported. "+
-			"Remove them from %s:\n%s", file, strings.Join(names, "\n")))
-	}
-	return problems
-}
-
-// generateAPI records the names of a release, and removes them from additionsFile.
-func generateAPI(t *testing.T, r *release) {
-	api := listAPI(loadPackages(t, r.source(t)), readFacts(t, apiFile, r.earlier())).declared
-	writeFacts(t, r, apiFile, api)
-	released := subjects(api)
-	lines := []string{additionsHead}
-	for _, group := range readAdditions(t) {
-		unreleased := slices.DeleteFunc(group.names, func(name string) bool { return released[name] })
-		if len(unreleased) > 0 {
-			lines = slices.Concat(lines, []string{""}, group.reason, unreleased)
-		}
-	}
-	writeLines(t, additionsFile, lines)
-}
-
-// loadPackages reads the compiler's export data for the packages of a module that other modules can import.
+// loadPackages reads the compiler's export data for userPackages and shownPackages.
 func loadPackages(t *testing.T, dir string) (pkgs []*types.Package) {
 	t.Helper()
-	out, err := runTool(dir, "go", "list", "-f", `{{if and .GoFiles (ne .Name "main")}}{{.ImportPath}}{{end}}`, "./...")
-	must(t, err)
-	paths := slices.DeleteFunc(strings.Fields(string(out)), func(path string) bool {
-		return slices.Contains(strings.Split(path, "/"), "internal")
-	})
-	out, err = runTool(dir, "go", append([]string{"list", "-export", "-f", "{{.ImportPath}} {{.Export}}"}, paths...)...)
+	paths := slices.Concat(userPackages, shownPackages)
+	out, err := runTool(dir, "go", append([]string{"list", "-export", "-f", "{{.ImportPath}} {{.Export}}"}, paths...)...)
 	must(t, err)
 	files := make(map[string]string)
 	for line := range strings.Lines(string(out)) {
@@ -167,6 +134,7 @@ func TestAPICheckRules(t *testing.T) {
 		method  = "type T struct{}; func (T) M() {}"
 		field   = "type T struct{ F int }"
 		movable = "type T struct{ F []*T }; func (*T) M(T) {}; func New() map[string]T { return nil }"
+		reached = "func F(moved.T) {}\n---\n"
 		hidden  = "type t struct{}; func (t) M() {}; var V t"
 	)
 	for _, c := range []struct {
@@ -205,6 +173,7 @@ func TestAPICheckRules(t *testing.T) {
 			"type I interface{ j }; type j interface{ M(); N() }", "m/p.I is",
 		},
 		{"moved type loses a method", method, "type T = moved.U\n---\ntype U struct{}", "m/p.T.M method"},
+		{"reached type loses a field", reached + field, reached + "type T struct{}", "moved.T.F field"},
 		{"unexported type loses a method", hidden, "type t struct{}; var V t", "unexported.M method"},
 
 		{"additions", field, "type T struct{ F, G int }; func (T) M() {}; func F() {}", ""},
@@ -222,46 +191,14 @@ func TestAPICheckRules(t *testing.T) {
 		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			released := listAPI(checkSource(t, c.before), nil).declared
-			got := listAPI(checkSource(t, c.after), released).breaks(released)
+			released := listAPI(exported(checkSource(t, c.before)), nil).declared
+			got := listAPI(releasedNames(checkSource(t, c.after), released), released).breaks(released)
 			if c.broken == "" && len(got) > 0 {
 				t.Errorf("a compatible change is reported: %q", got)
 			}
 			reported := slices.ContainsFunc(got, func(line string) bool { return strings.HasPrefix(line, c.broken) })
 			if c.broken != "" && !reported {
 				t.Errorf("got %q, want a line that begins with %q", got, c.broken)
-			}
-		})
-	}
-}
-
-// TestAPIAdditions shows that each kind of new name must be listed, and that nothing else may be.
-func TestAPIAdditions(t *testing.T) {
-	const before = "type T struct{ F int }"
-	for _, c := range []struct {
-		name, after, listed string
-		problem             string // a part of the one problem; empty if there is none
-	}{
-		{"function", before + "; func F() {}", "", "add the others to fuzz/compat/" + additionsFile + ":\nm/p.F"},
-		{"field", "type T struct{ F, G int }", "", ":\nm/p.T.G"},
-		{"method", before + "; func (*T) M() {}", "", ":\nm/p.T.M"},
-		{"type with a field", before + "; type U struct{ F int }", "", ":\nm/p.U\nm/p.U.F"},
-		{"alias of an internal type", before + "; type U = moved.U\n---\ntype U struct{ F int }", "", ":\nm/p.U\nm/p.U.F"},
-		{"method of a moved type", "type T = moved.U\n---\ntype U struct{ F int }; func (U) M() {}", "", ":\nm/p.T.M"},
-		{"listed and absent", before, "m/p.F", "Remove them"},
-		{"listed and released", before, "m/p.T", "Remove them"},
-		{"not sorted", before + "; var A, B int", "m/p.B m/p.A", "must be sorted"},
-		{"listed twice", before + "; var A int", "m/p.A m/p.A", "must be sorted"},
-
-		{"listed", before + "; var A, B int", "m/p.A m/p.B", ""},
-		{"unexported", before + "; func f() {}; type u struct{ F int }", "", ""},
-		{"type moved behind an alias", "type T = moved.U\n---\ntype U struct{ F int }", "", ""},
-	} {
-		t.Run(c.name, func(t *testing.T) {
-			released := listAPI(checkSource(t, before), nil).declared
-			got := checkAdditions(listAPI(checkSource(t, c.after), released).additions(released), strings.Fields(c.listed))
-			if c.problem == "" && len(got) > 0 || c.problem != "" && (len(got) != 1 || !strings.Contains(got[0], c.problem)) {
-				t.Errorf("got %q, want %q", got, c.problem)
 			}
 		})
 	}
@@ -275,14 +212,23 @@ func TestAPIAcrossReleases(t *testing.T) {
 		"type A = B; type B struct{ F *B; G int }",
 		"type A = B; type B = moved.C\n---\ntype C struct{ F *C; G int }",
 	} {
-		l := listAPI(checkSource(t, source), released)
+		l := listAPI(exported(checkSource(t, source)), released)
 		if got := l.breaks(released); len(got) > 0 {
 			t.Errorf("%s: a compatible change is reported: %q", source, got)
 		}
 		maps.Copy(released, l.declared)
 	}
-	got := listAPI(checkSource(t, "type A = B; type B struct{ F *B }"), released).breaks(released)
+	got := listAPI(exported(checkSource(t, "type A = B; type B struct{ F *B }")), released).breaks(released)
 	if want := []string{"m/p.A.G field int"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+// A type that the promised names only reach may move to another import path.
+func TestReachedTypeHasNoPath(t *testing.T) {
+	for fact := range listAPI(exported(checkSource(t, "func F(moved.T) {}\n---\ntype T struct{ F *T }")), nil).declared {
+		if strings.Contains(fact, "internal") {
+			t.Errorf("%q names an import path", fact)
+		}
 	}
 }

@@ -1,8 +1,8 @@
 package compat
 
 import (
+	"cmp"
 	"fmt"
-	"go/constant"
 	"go/types"
 	"iter"
 	"reflect"
@@ -12,52 +12,58 @@ import (
 
 // apiList describes exported identifiers, one fact a line, in the style of the api directory of Go itself.
 //
-// A type has the name under which it was first released. It may therefore move to another package, an internal one
-// too, if an alias stays behind.
+// A promised type has the name under which it was first released, so it may move if an alias stays behind. A type that
+// the promised names only reach is named without its import path, so its package may move.
 type apiList struct {
 	declared facts // what a released list holds
 	implied  facts // weaker facts that follow, such as a pointer having the methods of its value
 
-	names    map[*types.TypeName]string // released names of today's types
-	unnamed  []*types.Named             // the types without an exported name that are being described
-	isPublic func(*types.Package) bool  // whether a package is one of those listed, or belongs to another module
+	module  string
+	names   map[*types.TypeName]string // of the promised types
+	reached []*types.TypeName          // the module's other types, once they are being described
 }
 
-// listAPI describes pkgs. The type names of released, which may be nil, take precedence over today's.
-func listAPI(pkgs []*types.Package, released facts) *apiList {
+// listAPI describes the promised objects and the types that they reach. The type names of released, which may be nil,
+// take precedence over today's.
+func listAPI(promised []types.Object, released facts) *apiList {
 	l := &apiList{declared: facts{}, implied: facts{}, names: map[*types.TypeName]string{}}
-	module, _, _ := strings.Cut(pkgs[0].Path(), "/")
-	l.isPublic = func(p *types.Package) bool {
-		return slices.Contains(pkgs, p) || !strings.HasPrefix(p.Path(), module+"/")
-	}
-	for name, obj := range exported(pkgs) {
-		if named := definedType(obj); named != nil && released[name+" type"] {
-			l.names[named.Obj()] = name
+	for _, obj := range promised {
+		l.module, _, _ = strings.Cut(obj.Pkg().Path(), "/")
+		if named := definedType(obj); named != nil && released[fullName(obj)+" type"] {
+			l.names[named.Obj()] = fullName(obj)
 		}
 	}
-	// A type that programs can name only by an alias gets the name of that alias.
-	for name, obj := range exported(pkgs) {
-		if named := definedType(obj); named != nil && l.names[named.Obj()] == "" && !l.isNameable(named.Obj()) {
-			l.names[named.Obj()] = name
+	for _, obj := range promised {
+		named := definedType(obj)
+		if named == nil || l.names[named.Obj()] != "" || !l.isOwn(named.Obj()) {
+			continue
+		}
+		if named.Obj() == obj || !slices.Contains(promised, types.Object(named.Obj())) {
+			l.names[named.Obj()] = fullName(obj)
 		}
 	}
-	for name, obj := range exported(pkgs) {
-		l.object(name, obj)
+	for _, obj := range promised {
+		l.object(fullName(obj), obj)
 	}
 	return l
 }
 
-// exported yields the exported objects of pkgs with their qualified names.
-func exported(pkgs []*types.Package) iter.Seq2[string, types.Object] {
-	return func(yield func(string, types.Object) bool) {
-		for _, p := range pkgs {
-			for _, name := range p.Scope().Names() {
-				if obj := p.Scope().Lookup(name); obj.Exported() && !yield(p.Path()+"."+name, obj) {
-					return
-				}
+func exported(pkgs []*types.Package) (objects []types.Object) {
+	for _, p := range pkgs {
+		for _, name := range p.Scope().Names() {
+			if obj := p.Scope().Lookup(name); obj.Exported() {
+				objects = append(objects, obj)
 			}
 		}
 	}
+	return objects
+}
+
+func fullName(obj types.Object) string {
+	if obj.Pkg() == nil {
+		return obj.Name()
+	}
+	return obj.Pkg().Path() + "." + obj.Name()
 }
 
 // definedType returns the defined type that obj names. It returns nil for an instance of a generic type, and for an
@@ -70,32 +76,15 @@ func definedType(obj types.Object) *types.Named {
 	return nil
 }
 
-// isNameable reports whether a program in another module can spell the name of a type.
-func (l *apiList) isNameable(obj *types.TypeName) bool {
-	return obj.Pkg() == nil || obj.Exported() && l.isPublic(obj.Pkg())
+// isOwn reports whether the module declares a type.
+func (l *apiList) isOwn(obj *types.TypeName) bool {
+	return obj.Pkg() != nil && strings.HasPrefix(obj.Pkg().Path(), l.module+"/")
 }
 
 // subject returns the name that a fact is about.
 func subject(fact string) string {
 	name, _, _ := strings.Cut(fact, " ")
 	return name
-}
-
-func subjects(f facts) facts {
-	names := make(facts)
-	for fact := range f {
-		names[subject(fact)] = true
-	}
-	return names
-}
-
-// additions returns the names that released lacks.
-func (l *apiList) additions(released facts) facts {
-	added := subjects(l.declared)
-	for name := range subjects(released) {
-		delete(added, name)
-	}
-	return added
 }
 
 // breaks returns the facts of released that no longer hold.
@@ -107,20 +96,13 @@ func (l *apiList) object(name string, obj types.Object) {
 	switch obj := obj.(type) {
 	case *types.Const:
 		l.declared.add("%s const %s = %s", name, l.typ(obj.Type()), obj.Val().ExactString())
-		// These describe the build, so they may rise.
-		if name == "weida/broker/control.MaxClusterVersion" || name == "weida/segment.VersionNewest" {
-			today, _ := constant.Uint64Val(obj.Val())
-			for earlier := range today {
-				l.implied.add("%s const %s = %d", name, l.typ(obj.Type()), earlier)
-			}
-		}
 	case *types.Var:
 		l.declared.add("%s var %s", name, l.typ(obj.Type()))
 	case *types.Func:
 		l.declared.add("%s func%s", name, l.signature(obj.Signature()))
 	case *types.TypeName:
 		named := definedType(obj)
-		if named == nil || l.nameOf(named.Obj()) != name {
+		if named == nil || l.names[named.Obj()] != name {
 			l.declared.add("%s alias of %s", name, l.typ(obj.Type()))
 			return
 		}
@@ -255,25 +237,18 @@ func (l *apiList) typ(t types.Type) string {
 	}
 }
 
-// nameOf returns the name of a defined type, or nothing if no program can spell it.
-func (l *apiList) nameOf(obj *types.TypeName) string {
-	switch {
-	case l.names[obj] != "" || !l.isNameable(obj):
-		return l.names[obj]
-	case obj.Pkg() == nil:
-		return obj.Name()
-	}
-	return obj.Pkg().Path() + "." + obj.Name()
-}
-
-// named prints a defined type. For one that no program can spell, it lists the members instead.
+// named prints a defined type. It also describes one of the module that is not promised by name.
 func (l *apiList) named(t *types.Named) string {
-	name := l.nameOf(t.Obj())
-	if name == "" {
+	obj := t.Obj()
+	name := cmp.Or(l.names[obj], fullName(obj))
+	if l.names[obj] == "" && l.isOwn(obj) {
 		name = "unexported"
-		if !slices.Contains(l.unnamed, t) {
-			l.unnamed = append(l.unnamed, t)
-			l.members(name, t)
+		if obj.Exported() {
+			name = obj.Pkg().Name() + "." + obj.Name()
+		}
+		if !slices.Contains(l.reached, obj) {
+			l.reached = append(l.reached, obj)
+			l.members(name, t.Origin())
 		}
 	}
 	if t.TypeArgs().Len() > 0 {

@@ -9,9 +9,9 @@ import (
 	"strings"
 	"time"
 
-	"weida/broker/admin"
 	"weida/broker/client"
 	"weida/broker/wire"
+	"weida/internal/admin/status"
 )
 
 // exitRefused is the exit status of a command that the cluster has refused.
@@ -20,10 +20,10 @@ const exitRefused = 3
 var traceHeader = wire.Headers{{Key: "trace", Value: "4bf9\x00\xff"}}
 
 // awaitLive waits until the counts of a queue's leader satisfy a condition.
-func (c *cluster) awaitLive(queue, what string, so func(admin.Live) bool) {
+func (c *cluster) awaitLive(queue, what string, so func(status.Live) bool) {
 	c.t.Helper()
 	eventually(c.t, queue+" "+what, func() error {
-		q, err := getJSON[admin.Queue](c.nodes[0], "/v1/queues/"+queue)
+		q, err := getJSON[status.Queue](c.nodes[0], "/v1/queues/"+queue)
 		if err == nil && (q.Live == nil || !so(*q.Live)) {
 			err = fmt.Errorf("its counts are %+v", q.Live)
 		}
@@ -57,7 +57,7 @@ func (c *cluster) expectRefusals(queue string, leader *node) {
 	if refusal == nil || refusal.Code != wire.NeedsUpgrade {
 		t.Errorf("a lease from %s is refused with %v", leader.name, refusal)
 	}
-	c.awaitLive(queue, "is empty", func(l admin.Live) bool { return l.In == 0 })
+	c.awaitLive(queue, "is empty", func(l status.Live) bool { return l.In == 0 })
 	if answer, err := c.nodes[0].get("/v1/queues/" + queue + "-policy"); err == nil {
 		t.Errorf("the queue with a policy exists: %s", answer)
 	}
@@ -73,8 +73,8 @@ func (c *cluster) checkDeadLetter(cli, queue string, from, to *node) {
 	c.lead(from, queue)
 	c.lead(to, queue+"-dead")
 	c.run(cli, "pub", queue, "hello", "--producer", "once", "--header", "k=v", "--ttl", "1ms")
-	c.awaitLive(queue, "has moved its dead letter", func(l admin.Live) bool { return l.DeadLettered == 1 })
-	c.awaitLive(queue+"-dead", "has the dead letter", func(l admin.Live) bool { return l.In == 1 && l.Ready == 1 })
+	c.awaitLive(queue, "has moved its dead letter", func(l status.Live) bool { return l.DeadLettered == 1 })
+	c.awaitLive(queue+"-dead", "has the dead letter", func(l status.Live) bool { return l.In == 1 && l.Ready == 1 })
 	checkRedrive(c, queue, 1)
 }
 
@@ -107,5 +107,5 @@ func checkHeadersAreHidden(c *cluster, released string) {
 			}
 		}
 	}
-	c.awaitLive(queue, "is empty", func(l admin.Live) bool { return l.Accepted == uint64(len(lengths)) })
+	c.awaitLive(queue, "is empty", func(l status.Live) bool { return l.Accepted == uint64(len(lengths)) })
 }

@@ -4,7 +4,7 @@
 // A plain `go test` needs no git history. It compares today's code with the files in testdata/COMMIT, which that
 // release generated:
 //
-//	api.txt           the exported Go names that the release added
+//	api.txt           the promised Go names, from 0.7.0 on
 //	surface.txt       the commands, flags, exit codes, routes, JSON keys and metrics that it added
 //	stores.tar.zst    data directories after a stop and after a kill, with messages, producers and a subscription
 //	delivery.tar.zst  data directories with policies, headers, delays, leases and dead letters
@@ -22,8 +22,7 @@
 // Each archive also records what its files hold. The keys and tokens in it were made for it and protect nothing.
 // testdata/version5.tar.zst is a delivery.tar.zst of store format 2, which no release in the list writes.
 //
-// Two kinds of file are written by hand. testdata/api-additions.txt lists the names that the packages for users have
-// gained since the latest release. testdata/COMMIT/program is a user's program for that release, with its output.
+// testdata/COMMIT/program is written by hand. It is a user's program for that release, with its output.
 //
 // System tests also run the latest release's nodes and clients beside today's. They build it from git, and keep it in
 // weida-compat/COMMIT in the user's cache directory. The long tier has the clients of every release, and more load.

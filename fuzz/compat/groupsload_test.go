@@ -4,9 +4,9 @@ import (
 	"errors"
 	"slices"
 
-	"weida/broker/admin"
 	"weida/broker/client"
 	"weida/broker/wire"
+	"weida/internal/admin/status"
 )
 
 const (
@@ -66,7 +66,7 @@ func (l *load) rejectInOrder(q *ledger) {
 // checkDeadLetters waits until the queue of addGroups is empty. Each target must then have each message once.
 func (l *load) checkDeadLetters() {
 	confirmed, _ := l.grouped.totals()
-	l.c.awaitLive(l.grouped.queue, "has moved its dead letters", func(live admin.Live) bool {
+	l.c.awaitLive(l.grouped.queue, "has moved its dead letters", func(live status.Live) bool {
 		return live.DeadLettered == uint64(confirmed)
 	})
 	l.grouped.checkComplete()

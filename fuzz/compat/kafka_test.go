@@ -10,7 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"weida/broker/admin"
+	"weida/internal/admin/status"
 	"weida/internal/testbed/tier"
 )
 
@@ -38,7 +38,7 @@ func TestKafkaSourceAcrossUpgrade(t *testing.T) {
 			offset := uint64(len(want))
 			want = append(want, peeked{Offset: offset, Body: true})
 			must(t, kafka.ProduceSync(ctx, &kgo.Record{Value: recordBody(offset)}).FirstErr())
-			c.awaitLive(topic, "has the record", func(l admin.Live) bool { return l.In > offset })
+			c.awaitLive(topic, "has the record", func(l status.Live) bool { return l.In > offset })
 			if diff := cmp.Diff(want, peekAll(t, c.dial(), topic, recordBody)); diff != "" {
 				t.Fatalf("messages differ (-want +got):\n%s", diff)
 			}

@@ -89,7 +89,7 @@ type record struct {
 
 func records() []record {
 	return []record{
-		{apiFile, 1, generateAPI},
+		{apiFile, delaysVersion, generateAPI},
 		{surfaceFile, 1, generateSurface},
 		{storesFile, 1, generateStores},
 		{deliveryFile, deliveryVersion, generateDelivery},

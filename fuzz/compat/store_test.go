@@ -13,9 +13,9 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"weida/broker/admin"
 	"weida/broker/client"
 	"weida/broker/wire"
+	"weida/internal/admin/status"
 	"weida/internal/testbed/tier"
 )
 
@@ -104,7 +104,7 @@ func (c *cluster) awaitPreferredLeaders(queues ...string) {
 	c.t.Helper()
 	for _, queue := range queues {
 		eventually(c.t, "the preferred node leads "+queue, func() error {
-			q, err := getJSON[admin.Queue](c.nodes[0], "/v1/queues/"+queue)
+			q, err := getJSON[status.Queue](c.nodes[0], "/v1/queues/"+queue)
 			if err != nil {
 				return err
 			}

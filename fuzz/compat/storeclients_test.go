@@ -12,9 +12,9 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"weida/broker/admin"
 	"weida/broker/client"
 	"weida/broker/wire"
+	"weida/internal/admin/status"
 	"weida/internal/testbed/tier"
 )
 
@@ -73,7 +73,7 @@ func writeClients(c *cluster, bin, dir string) {
 	}
 	causeSnapshot(c, bin, c.dialAs("clients/shop", "shop"), "snapshot")
 	for _, queue := range storedQueues {
-		c.awaitLive(queue, "has two open deliveries", func(l admin.Live) bool { return l.Unsettled == 2 })
+		c.awaitLive(queue, "has two open deliveries", func(l status.Live) bool { return l.Unsettled == 2 })
 	}
 	want.Specs = c.readSpecs("/v1/clients/shop", "/v1/connectors/reader", "/v1/connectors/writer", "/v1/queues/single")
 	want.fixtureNodes = c.fixtureNodes()
@@ -121,7 +121,7 @@ func appendLines(c *cluster, text string) {
 func awaitLines(c *cluster, text string) {
 	c.t.Helper()
 	lines := uint64(strings.Count(text, "\n"))
-	c.awaitLive(lineQueue, "passes its lines", func(l admin.Live) bool { return l.In >= lines && l.Accepted == l.In })
+	c.awaitLive(lineQueue, "passes its lines", func(l status.Live) bool { return l.In >= lines && l.Accepted == l.In })
 	got, err := os.ReadFile(filepath.Join(c.dir, "files", "out.txt"))
 	must(c.t, err)
 	if string(got) != text {
@@ -202,7 +202,7 @@ func checkHeldMessages(c *cluster, queue string) {
 	}
 	_, err = k.Flush(ctx)
 	must(t, err)
-	c.awaitLive(queue, "is empty and has only its named subscription", func(l admin.Live) bool {
+	c.awaitLive(queue, "is empty and has only its named subscription", func(l status.Live) bool {
 		return l.In == heldMessages && l.Accepted == heldMessages && l.Subscriptions == 1
 	})
 }

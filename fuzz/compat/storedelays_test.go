@@ -15,9 +15,9 @@ import (
 
 	"github.com/rabbitmq/amqp091-go"
 
-	"weida/broker/admin"
 	"weida/broker/control"
 	"weida/broker/endpoint"
+	"weida/internal/admin/status"
 	"weida/internal/testbed"
 	"weida/internal/testbed/tier"
 )
@@ -159,7 +159,7 @@ func fillRedo(c *cluster, bin string) map[string]uint64 {
 	l.stopping.Store(true)
 	l.publishers.Wait()
 	for _, q := range l.ledgers {
-		c.awaitLive(q.queue, "has messages", func(live admin.Live) bool {
+		c.awaitLive(q.queue, "has messages", func(live status.Live) bool {
 			counts[q.queue] = live.Ready
 			return live.Ready > 0
 		})
@@ -185,7 +185,7 @@ func checkDelaysContents(c *cluster, want *delaysContents) {
 		}
 		must(t, c.nodes[0].withChannel(func(ch *amqp091.Channel) error { return getAMQP(t, ch, name, 1).Ack(false) }))
 		if time.Since(want.Made) < longDelay-time.Hour {
-			c.awaitLive(name, "has one delayed message", func(l admin.Live) bool { return l.Delayed == 1 && l.Ready == 0 })
+			c.awaitLive(name, "has one delayed message", func(l status.Live) bool { return l.Delayed == 1 && l.Ready == 0 })
 		}
 	}
 }
@@ -203,7 +203,7 @@ func TestDelaysStoreOpens(t *testing.T) {
 			c.awaitVersion(int(control.MaxClusterVersion), c.nodes...)
 			checkDelaysContents(c, want)
 			for queue, count := range want.InRedo {
-				c.awaitLive(queue, "has all messages", func(l admin.Live) bool { return l.Ready == count })
+				c.awaitLive(queue, "has all messages", func(l status.Live) bool { return l.Ready == count })
 			}
 		})
 	})

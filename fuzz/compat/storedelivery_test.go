@@ -13,9 +13,9 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"weida/broker/admin"
 	"weida/broker/client"
 	"weida/broker/wire"
+	"weida/internal/admin/status"
 	"weida/internal/testbed/tier"
 )
 
@@ -123,11 +123,11 @@ func fillDelivery(c *cluster, bin, queue string) client.Receipt {
 		return d
 	}
 	must(t, lease(movedOffset).Reject(ctx))
-	c.awaitLive(queue, "has moved a message", func(l admin.Live) bool { return l.DeadLettered == 1 })
+	c.awaitLive(queue, "has moved a message", func(l status.Live) bool { return l.DeadLettered == 1 })
 	must(t, lease(movingOffset).Reject(ctx))
-	c.awaitLive(queue, "cannot end its move", func(l admin.Live) bool { return l.DeadLetterTrouble != "" })
+	c.awaitLive(queue, "cannot end its move", func(l status.Live) bool { return l.DeadLetterTrouble != "" })
 	must(t, lease(deadOffset).Release(ctx))
-	c.awaitLive(queue, "has ended a backoff", func(l admin.Live) bool { return l.Delayed == 1 })
+	c.awaitLive(queue, "has ended a backoff", func(l status.Live) bool { return l.Delayed == 1 })
 	must(t, lease(deadOffset).Release(ctx))
 	must(t, lease(releasedOffset).ReleaseAfter(ctx, longest))
 	leased := lease(leasedOffset)
@@ -281,7 +281,7 @@ func checkLease(t *testing.T, conn *client.Client, queue string, receipt client.
 func checkMovesEnd(c *cluster, conn *client.Client, queue string, moves uint64, origin func(int) int) {
 	c.apply(currentBinary(c.t), fmt.Sprintf(`{"kind": "Queue", "metadata": {"name": "%s-dead"}, "spec": {"replicas": %d}}`,
 		queue, len(c.nodes)))
-	c.awaitLive(queue, "has no dead letters", func(l admin.Live) bool { return l.DeadLettered >= moves && l.Dead == 0 })
+	c.awaitLive(queue, "has no dead letters", func(l status.Live) bool { return l.DeadLettered >= moves && l.Dead == 0 })
 	var want []peeked
 	for offset, m := range deliveryMessages[:releasedOffset] {
 		want = append(want, peeked{Offset: uint64(offset), Body: true, Headers: append(slices.Clone(traceHeader),
@@ -305,5 +305,5 @@ func checkRedrive(c *cluster, queue string, count uint64) {
 		}
 		return nil
 	})
-	c.awaitLive(queue+"-dead", "is empty", func(l admin.Live) bool { return l.Redriven >= count })
+	c.awaitLive(queue+"-dead", "is empty", func(l status.Live) bool { return l.Redriven >= count })
 }

@@ -11,9 +11,9 @@ import (
 	"strings"
 	"testing"
 
-	"weida/broker/admin"
 	"weida/broker/client"
 	"weida/broker/control"
+	"weida/internal/admin/status"
 	"weida/internal/testbed/tier"
 )
 
@@ -92,8 +92,8 @@ func fillGroups(c *cluster, bin, queue string) {
 	run(groupResources)
 	c.awaitPreferredLeaders(queue, queue+"-full", queue+"-recent")
 	run(groupMessages)
-	c.awaitLive(queue+"-open", "has its copy", func(l admin.Live) bool { return l.In == 1 })
-	c.awaitLive(queue, "has a dead letter", func(l admin.Live) bool { return l.Dead == 1 })
+	c.awaitLive(queue+"-open", "has its copy", func(l status.Live) bool { return l.In == 1 })
+	c.awaitLive(queue, "has a dead letter", func(l status.Live) bool { return l.Dead == 1 })
 }
 
 // TestGroupsStoreOpens starts today's binary on data directories with message groups, a dead letter that has reached
@@ -150,7 +150,7 @@ func checkGroups(c *cluster, want *groupsContents) {
 
 		c.expectBodies(queue+"-full", "first")
 		c.run(bin, "sub", queue+"-full", "--count", "1")
-		c.awaitLive(queue, "has moved its dead letter", func(l admin.Live) bool { return l.Dead == 0 })
+		c.awaitLive(queue, "has moved its dead letter", func(l status.Live) bool { return l.Dead == 0 })
 		c.expectBodies(queue+"-full", "a0")
 		checkGroupOrder(c, queue)
 	}

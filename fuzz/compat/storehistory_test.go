@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"weida/broker/admin"
 	"weida/broker/control"
+	"weida/internal/admin/status"
 	"weida/internal/testbed/tier"
 )
 
@@ -59,7 +59,7 @@ func fillHistory(c *cluster, bin, name string) {
 
 // checkFilledHistory expects what fillHistory has left, and uses it.
 func checkFilledHistory(c *cluster, bin, name string) {
-	c.awaitLive(name+"-kept", "is paused", func(l admin.Live) bool { return l.Pause != nil })
+	c.awaitLive(name+"-kept", "is paused", func(l status.Live) bool { return l.Pause != nil })
 	c.run(bin, "pub", name, "f")
 	c.run(bin, "resume", name+"-kept")
 	for _, want := range []struct {

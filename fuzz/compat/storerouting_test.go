@@ -17,10 +17,10 @@ import (
 
 	"github.com/rabbitmq/amqp091-go"
 
-	"weida/broker/admin"
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
+	"weida/internal/admin/status"
 	"weida/internal/testbed/tier"
 )
 
@@ -107,7 +107,7 @@ func fillRouting(c *cluster, bin, queue string) {
 		must(t, getAMQP(t, ch, queue+"-amqp", 2).Reject(false))
 		return publishAMQP(ch, queue+"-in", "job.second", 8)
 	}))
-	c.awaitLive(queue+"-amqp", "has a dead letter", func(l admin.Live) bool { return l.Dead == 1 })
+	c.awaitLive(queue+"-amqp", "has a dead letter", func(l status.Live) bool { return l.Dead == 1 })
 }
 
 func declareStored(ch *amqp091.Channel, queue string) error {

@@ -9,10 +9,10 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"weida/broker/admin"
 	"weida/broker/client"
 	"weida/broker/wire"
 	"weida/fsync"
+	"weida/internal/admin/status"
 	"weida/internal/testbed/tier"
 )
 
@@ -25,7 +25,7 @@ const (
 type writtenContents struct {
 	fixtureNodes
 	Messages uint64
-	Loss     admin.DataLoss
+	Loss     status.DataLoss
 }
 
 func writtenBody(offset uint64) []byte { return body(writtenQueue, offset, 100) }
@@ -106,9 +106,9 @@ func requireFlags(c *cluster) {
 }
 
 // awaitLosses waits until the queue has at least count data-loss events.
-func awaitLosses(c *cluster, count uint64) (loss admin.DataLoss) {
+func awaitLosses(c *cluster, count uint64) (loss status.DataLoss) {
 	c.t.Helper()
-	c.awaitLive(writtenQueue, "reports its data-loss events", func(l admin.Live) bool {
+	c.awaitLive(writtenQueue, "reports its data-loss events", func(l status.Live) bool {
 		if l.DataLoss != nil {
 			loss = *l.DataLoss
 		}

@@ -15,20 +15,21 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"weida/broker/admin"
+	"weida/broker/admin/admintest"
 	"weida/broker/control"
+	"weida/internal/admin/status"
 	"weida/internal/testbed/tier"
 )
 
-// fakeNode owns queues q00000, q00001 …, each with as many messages as its number says. It implements only what the
-// overview reads.
+// fakeNode owns queues q00000, q00001 …, each with as many messages as its number says.
 type fakeNode struct {
-	admin.Node
-	registry admin.Registry
-	facts    admin.Facts
+	admintest.IdleNode
+	registry status.Registry
+	facts    status.Facts
 }
 
 func newFakeNode(queues int) *fakeNode {
-	n := &fakeNode{facts: admin.Facts{Node: 1, Name: "n1", Groups: []admin.Group{{ID: 1, Role: admin.RoleOwner}}}}
+	n := &fakeNode{facts: status.Facts{Node: 1, Name: "n1", Groups: []status.Group{{ID: 1, Role: status.RoleOwner}}}}
 	n.registry.Nodes = []control.Node{{
 		Metadata: control.Metadata{Name: "n1", UID: 1}, Status: control.NodeStatus{State: control.NodeMember, Voter: true},
 	}}
@@ -39,20 +40,19 @@ func newFakeNode(queues int) *fakeNode {
 			Metadata: control.Metadata{Name: name, UID: 10 + i}, Spec: control.QueueSpec{Replicas: 1},
 			Status: control.Status{Phase: control.Ready},
 		})
-		n.facts.Groups = append(n.facts.Groups, admin.Group{
-			ID: 10 + i, Queue: name, Role: admin.RoleOwner, Live: &admin.Live{Leader: "n1", In: i, Ready: i},
+		n.facts.Groups = append(n.facts.Groups, status.Group{
+			ID: 10 + i, Queue: name, Role: status.RoleOwner, Live: &status.Live{Leader: "n1", In: i, Ready: i},
 		})
 	}
 	return n
 }
 
-func (n *fakeNode) Registry() admin.Registry             { return n.registry }
-func (n *fakeNode) Local() admin.Facts                   { return n.facts }
-func (n *fakeNode) Others(context.Context) []admin.Facts { return nil }
-func (n *fakeNode) Live(uint64) (admin.Live, bool)       { return admin.Live{}, false }
-func (n *fakeNode) Health() admin.Health                 { return admin.Health{} }
-func (n *fakeNode) Counters() admin.Counters             { return admin.Counters{} }
-func (n *fakeNode) Done() <-chan struct{}                { return nil }
+func (n *fakeNode) Registry() status.Registry { return n.registry }
+func (n *fakeNode) Local() status.Facts       { return n.facts }
+
+func (n *fakeNode) Nodes() []control.Node { return n.registry.Nodes }
+
+func (n *fakeNode) GroupFacts(context.Context, uint64) []status.Facts { return []status.Facts{n.facts} }
 
 // With 10,000 queues the document and the answers stay small, and the keyboard reaches every queue.
 func TestBrowserManyQueues(t *testing.T) {
@@ -117,8 +117,8 @@ func TestBrowserShowsOnlyUnacknowledgedLosses(t *testing.T) {
 	t.Parallel()
 	n := newFakeNode(2)
 	for i := range uint64(2) {
-		n.facts.Groups[1+i].Live.DataLoss = &admin.DataLoss{
-			Count: 1, Events: []admin.LossEvent{{Term: 7}}, Acknowledged: i,
+		n.facts.Groups[1+i].Live.DataLoss = &status.DataLoss{
+			Count: 1, Events: []status.LossEvent{{Term: 7}}, Acknowledged: i,
 		}
 	}
 	server := httptest.NewServer(admin.NewHandler(n, admin.Options{Node: "n1"}))

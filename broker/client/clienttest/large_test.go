@@ -40,7 +40,7 @@ func (b *side) take(f *wire.Publish) *quic.ReceiveStream {
 	}
 	s, err := b.script.in.Take(b.ctx, f.Stream)
 	must(b.t, err)
-	return s
+	return s.(*quic.ReceiveStream)
 }
 
 // A large body follows on a stream of its own: length, bytes, digest, end.

@@ -12,6 +12,7 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/endpoint"
+	"weida/broker/internal/bodystream"
 	"weida/broker/wire"
 	"weida/fsync"
 	"weida/internal/testbed/virtual"
@@ -124,12 +125,12 @@ func (m *model) complain(format string, args ...any) {
 
 func (m *model) serve(conn *endpoint.Conn) {
 	defer conn.Close()
-	in := new(endpoint.BodyStreams)
+	in := new(bodystream.Set)
 	var others sync.WaitGroup
 	defer others.Wait()
 	ctx, cancel := context.WithCancel(m.ctx)
 	defer cancel()
-	others.Go(func() { in.Serve(ctx, conn) })
+	others.Go(func() { serveBodies(ctx, in, conn) })
 	for {
 		stream, err := conn.AcceptStream(ctx)
 		if err != nil {
@@ -145,7 +146,7 @@ func (m *model) serve(conn *endpoint.Conn) {
 }
 
 // stream serves a producer; false if the connection ends now.
-func (m *model) stream(ctx context.Context, conn *endpoint.Conn, in *endpoint.BodyStreams, s *quic.Stream) bool {
+func (m *model) stream(ctx context.Context, conn *endpoint.Conn, in *bodystream.Set, s *quic.Stream) bool {
 	r := wire.NewReader(s)
 	f, err := r.Next()
 	if err != nil {
@@ -231,7 +232,7 @@ func (m *model) register(id string) *wire.Opened {
 	return o
 }
 
-func receive(ctx context.Context, in *endpoint.BodyStreams, p *wire.Publish) (string, error) {
+func receive(ctx context.Context, in *bodystream.Set, p *wire.Publish) (string, error) {
 	s, err := in.Take(ctx, p.Stream)
 	if err != nil {
 		return "", err

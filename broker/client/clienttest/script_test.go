@@ -9,6 +9,7 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/endpoint"
+	"weida/broker/internal/bodystream"
 	"weida/broker/wire"
 	"weida/fsync"
 	"weida/internal/testbed/virtual"
@@ -24,7 +25,7 @@ type script struct {
 	l        *endpoint.Listener
 	c        *client.Client
 	conn     *endpoint.Conn // the broker's end
-	in       *endpoint.BodyStreams
+	in       *bodystream.Set
 	channels chan heldStream // those that the client opens on conn; nil if it opens streams
 }
 
@@ -108,9 +109,9 @@ func (s *script) connectedAt(l *endpoint.Listener) {
 	s.t.Helper()
 	conn, err := l.Accept(s.ctx)
 	must(s.t, err)
-	in := new(endpoint.BodyStreams)
+	in := new(bodystream.Set)
 	s.conn, s.in = conn, in
-	go in.Serve(s.ctx, conn)
+	go serveBodies(s.ctx, in, conn)
 	if overChannels(s.t) {
 		s.channels = s.serveChannels(conn)
 	}
@@ -233,4 +234,9 @@ func (s *script) consumer(o client.ConsumerOptions, delivered, limit uint64) (*c
 		s.t.Fatal(m.err)
 	}
 	return m.k, b
+}
+
+// serveBodies passes the streams that the client opens for bodies to a set.
+func serveBodies(ctx context.Context, set *bodystream.Set, conn *endpoint.Conn) {
+	set.Serve(ctx, func(ctx context.Context) (bodystream.Stream, error) { return conn.AcceptUniStream(ctx) })
 }

@@ -6,11 +6,11 @@ import (
 	"strings"
 	"testing"
 
-	"weida/broker/admin"
 	"weida/broker/connector"
 	"weida/broker/connector/driver"
 	"weida/broker/control"
 	"weida/broker/wire"
+	"weida/internal/admin/status"
 	"weida/internal/testbed/inprocess"
 	"weida/internal/testbed/virtual"
 )
@@ -37,7 +37,7 @@ func (r *rig) recall(o func(*connector.Options), name, id string) (got recalled)
 }
 
 func (r *rig) producerIDs(ctx context.Context) (ids []string, err error) {
-	list, err := r.Admin(0).Users(ctx, "q", admin.Producers)
+	list, err := r.Admin(0).Users(ctx, "q", status.Producers)
 	for _, p := range list {
 		ids = append(ids, p.ID)
 	}

@@ -6,7 +6,7 @@ import (
 	"weida/internal/admin/status"
 )
 
-// ReaderOperations are the Operations on the readers of a queue. All but LocalReaders ask its leader.
+// ReaderOperations are the operations of a node on the readers of a queue. All but LocalReaders ask its leader.
 type ReaderOperations interface {
 	// LocalReaders returns the named readers that the node's replica of a queue has.
 	LocalReaders(uid uint64) []status.Reader

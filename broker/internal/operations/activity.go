@@ -40,7 +40,7 @@ var readActivity = nodeFunc("activity", feature.Activity,
 		return o.activity.Points(q), nil
 	})
 
-// Activity implements httpapi.Operations.
+// Activity implements admin.Node.
 func (o *Node) Activity(ctx context.Context, q status.ActivityQuery) status.Activity {
 	byNode := make(map[string][]status.ActivityPoint)
 	if members := o.Nodes(); len(members) == 1 || o.cluster.Version() >= feature.Activity {

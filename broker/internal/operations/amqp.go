@@ -26,7 +26,7 @@ var describeAMQP = nodeFunc("amqp", control.MaintenanceVersion,
 		return o.Ports.AMQP.Load().Describe(q), nil
 	})
 
-// AMQP implements httpapi.Operations.
+// AMQP implements admin.Node.
 func (o *Node) AMQP(ctx context.Context, q status.AMQPQuery) []status.AMQPAnswer {
 	ctx, cancel := context.WithTimeout(ctx, amqpAskTimeout)
 	defer cancel()

@@ -20,7 +20,7 @@ var backlog = declareOnLeader(leaderCall[status.BacklogQuery, status.Backlog]{
 	name: "backlog", version: feature.Holders, what: "Listing the holders", serve: ledQueue.backlog,
 })
 
-// Backlog implements httpapi.Operations.
+// Backlog implements admin.Node.
 func (o *Node) Backlog(ctx context.Context, uid uint64, query status.BacklogQuery) (status.Backlog, error) {
 	return backlog.onLeader(ctx, o, uid, query)
 }
@@ -105,7 +105,7 @@ var listMessageGroups = declareOnLeader(leaderCall[status.MessageGroupsQuery, st
 	},
 })
 
-// MessageGroups implements httpapi.Operations.
+// MessageGroups implements admin.Node.
 func (o *Node) MessageGroups(ctx context.Context, uid uint64, query status.MessageGroupsQuery) (
 	status.MessageGroupList, error,
 ) {

@@ -10,7 +10,6 @@ import (
 	"strings"
 	"testing"
 
-	"weida/broker/admin"
 	"weida/broker/control"
 	"weida/broker/engine"
 	"weida/broker/internal/amqp"
@@ -82,9 +81,9 @@ type (
 	}
 	releasedUsers struct {
 		UID     uint64                     `json:"uid"`
-		Kind    admin.UserKind             `json:"kind"`
-		Page    *admin.UsersPage           `json:"page,omitempty"`
-		End     *admin.EndRequest          `json:"end,omitempty"`
+		Kind    status.UserKind            `json:"kind"`
+		Page    *status.UsersPage          `json:"page,omitempty"`
+		End     *status.EndRequest         `json:"end,omitempty"`
 		Loss    *lossRequest               `json:"loss,omitempty"`
 		Hold    *holdRequest               `json:"hold,omitempty"`
 		Count   *countRequest              `json:"count,omitempty"`
@@ -92,7 +91,7 @@ type (
 		Groups  *status.MessageGroupsQuery `json:"groups,omitempty"`
 	}
 	releasedReply struct {
-		Facts    *admin.Facts          `json:"facts,omitempty"`
+		Facts    *status.Facts         `json:"facts,omitempty"`
 		Users    releasedUsersReply    `json:"users,omitzero"`
 		Redrive  *engine.RedriveResult `json:"redrive,omitempty"`
 		HTTPS    status.HTTPSNode      `json:"https,omitzero"`
@@ -102,12 +101,12 @@ type (
 		Slow     slownode.Report       `json:"slow,omitzero"`
 	}
 	releasedUsersReply struct {
-		Subscriptions admin.SubscriptionList  `json:"subscriptions,omitzero"`
-		Producers     admin.ProducerList      `json:"producers,omitzero"`
+		Subscriptions status.SubscriptionList `json:"subscriptions,omitzero"`
+		Producers     status.ProducerList     `json:"producers,omitzero"`
 		Lows          map[string]uint64       `json:"lows,omitempty"`
 		Ended         []string                `json:"ended,omitempty"`
 		Moved         uint64                  `json:"moved,omitempty"`
-		Loss          *admin.DataLoss         `json:"loss,omitempty"`
+		Loss          *status.DataLoss        `json:"loss,omitempty"`
 		Counts        declarer.Counts         `json:"counts,omitzero"`
 		Backlog       status.Backlog          `json:"backlog,omitzero"`
 		Groups        status.MessageGroupList `json:"groups,omitzero"`
@@ -146,7 +145,7 @@ func TestReleasedFormsOfNodeCalls(t *testing.T) {
 	checkForm(t, describeAMQP, 0, query, answer, req{Op: "amqp", AMQP: query}, rep{AMQP: answer})
 	checkForm(t, awaitApplied, 0, 5, none{}, req{Op: "applied", Version: 5}, rep{})
 	checkForm(t, closeAMQP, 0, none{}, none{}, req{Op: "closeAMQP"}, rep{})
-	facts := &admin.Facts{Name: "n"}
+	facts := &status.Facts{Name: "n"}
 	checkForm(t, readFacts, 7, none{}, facts, req{Op: "groups", Group: 7}, rep{Facts: facts})
 	port := status.HTTPSNode{Known: true}
 	checkForm(t, describeHTTPS, 0, none{}, port, req{Op: "https"}, rep{HTTPS: port})
@@ -172,19 +171,19 @@ func checkLeaderForm[Q, A any](t *testing.T, c leaderCall[Q, A], q Q, a A, req r
 func TestReleasedFormsOfLeaderCalls(t *testing.T) {
 	type req = releasedUsers
 	type rep = releasedUsersReply
-	page, subscriptions := admin.UsersPage{From: []byte("a"), Limit: 2}, admin.SubscriptionList{Next: "b"}
-	checkLeaderForm(t, listSubscriptions, page, subscriptions, req{Kind: admin.Subscriptions, Page: &page},
+	page, subscriptions := status.UsersPage{From: []byte("a"), Limit: 2}, status.SubscriptionList{Next: "b"}
+	checkLeaderForm(t, listSubscriptions, page, subscriptions, req{Kind: status.Subscriptions, Page: &page},
 		rep{Subscriptions: subscriptions})
-	producers := producerPage{admin.ProducerList{Next: "b"}, map[string]uint64{"p": 1}}
-	checkLeaderForm(t, listProducers, page, producers, req{Kind: admin.Producers, Page: &page},
+	producers := producerPage{status.ProducerList{Next: "b"}, map[string]uint64{"p": 1}}
+	checkLeaderForm(t, listProducers, page, producers, req{Kind: status.Producers, Page: &page},
 		rep{Producers: producers.Producers, Lows: producers.Lows})
-	for kind, call := range map[admin.UserKind]leaderCall[admin.EndRequest, []string]{
-		admin.Subscriptions: endSubscriptions, admin.Producers: endProducers,
+	for kind, call := range map[status.UserKind]leaderCall[status.EndRequest, []string]{
+		status.Subscriptions: endSubscriptions, status.Producers: endProducers,
 	} {
-		end, ended := admin.EndRequest{Kind: kind, ID: []byte("a")}, []string{"a"}
+		end, ended := status.EndRequest{Kind: kind, ID: []byte("a")}, []string{"a"}
 		checkLeaderForm(t, call, end, ended, req{Kind: kind, End: &end}, rep{Ended: ended})
 	}
-	loss, events := lossRequest{Term: 3}, &admin.DataLoss{Count: 1}
+	loss, events := lossRequest{Term: 3}, &status.DataLoss{Count: 1}
 	checkLeaderForm(t, acknowledgeLoss, loss, events, req{Loss: &loss}, rep{Loss: events})
 	checkLeaderForm(t, acknowledgeLoss, loss, nil, req{Loss: &loss}, rep{})
 	checkLeaderForm(t, hold, holdRequest{ID: 1}, 4, req{Hold: &holdRequest{ID: 1}}, rep{Moved: 4})
@@ -198,7 +197,7 @@ func TestReleasedFormsOfLeaderCalls(t *testing.T) {
 }
 
 func TestReplyLeavesOutZeroFields(t *testing.T) {
-	got := must(encodeReply(readFacts.name, &admin.Facts{Groups: []admin.Group{{ID: 7}}}))
+	got := must(encodeReply(readFacts.name, &status.Facts{Groups: []status.Group{{ID: 7}}}))
 	if string(got) != `{"facts":{"groups":[{"id":7}]}}` {
 		t.Errorf("the reply is %s", got)
 	}

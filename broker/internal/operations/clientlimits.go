@@ -16,10 +16,10 @@ var readClientUses = nodeFunc("clientUses", feature.ClientLimits,
 		return slices.DeleteFunc(o.OwnClientUses(), isOther), nil
 	})
 
-// OwnClientUses implements httpapi.Operations.
+// OwnClientUses implements admin.Node.
 func (o *Node) OwnClientUses() []status.ClientUse { return o.c.Limits.Uses() }
 
-// ClientUses implements httpapi.Operations.
+// ClientUses implements admin.Node.
 func (o *Node) ClientUses(ctx context.Context, client string) (list status.ClientUseList) {
 	ctx, cancel := context.WithTimeout(ctx, amqpAskTimeout)
 	defer cancel()

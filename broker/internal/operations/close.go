@@ -34,7 +34,7 @@ var closeConsumer = declareOnLeader(leaderCall[closeConsumerRequest, status.Clos
 	changes: func(r closeConsumerRequest) bool { return !r.DryRun },
 })
 
-// CloseConsumer implements httpapi.Operations.
+// CloseConsumer implements admin.Node.
 func (o *Node) CloseConsumer(ctx context.Context, uid uint64, r status.CloseConsumerRequest, dry bool) (
 	status.CloseResponse, error,
 ) {
@@ -157,7 +157,7 @@ var closeConnection = nodeFunc("closeConnection", feature.Levers,
 		return use, nil
 	})
 
-// CloseConnection implements httpapi.Operations.
+// CloseConnection implements admin.Node.
 func (o *Node) CloseConnection(ctx context.Context, c status.AMQPConnection, reason string, dry bool) (
 	a status.CloseResponse, _ error,
 ) {

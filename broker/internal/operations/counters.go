@@ -3,7 +3,6 @@ package operations
 import (
 	"time"
 
-	"weida/broker/admin"
 	"weida/broker/peer"
 	"weida/fsync"
 	"weida/internal/admin/status"
@@ -11,7 +10,7 @@ import (
 )
 
 // Counters implements admin.Node.
-func (o *Node) Counters() admin.Counters {
+func (o *Node) Counters() status.Counters {
 	out := o.c.Clients.Counters()
 	out.LogDropped, out.Latency = o.c.LogDropped(), o.c.Latency.Histograms()
 	if l := o.Ports.UDP.Load(); l != nil {
@@ -37,7 +36,7 @@ func (o *Node) Counters() admin.Counters {
 	out.Disk = o.disk()
 	out.Consensus = o.c.Consensus
 	scrub := o.c.Host.Scrub()
-	out.Scrub = admin.ScrubCounters{
+	out.Scrub = status.ScrubCounters{
 		Bytes: scrub.Bytes + o.cluster.DormantScrubbed(), Passes: scrub.Passes, PassAge: -1,
 		Found: scrub.Found, Mended: scrub.Mended, Open: scrub.Open,
 	}
@@ -65,7 +64,7 @@ func flushRounds(s *fsync.Stats) uint64 {
 }
 
 func (o *Node) disk() status.Disk {
-	d := admin.DiskOf(o.c.Host.Disk())
+	d := status.DiskOf(o.c.Host.Disk())
 	switch {
 	case o.c.Flusher.Stats().RedoBytes > 0:
 		d.Redo = status.RedoOn
@@ -82,8 +81,8 @@ func (o *Node) memoryState() status.Memory {
 	}
 }
 
-func linkCounters(l peer.Stats) admin.LinkCounters {
-	return admin.LinkCounters{
+func linkCounters(l peer.Stats) status.LinkCounters {
+	return status.LinkCounters{
 		Peer: uint64(l.Node), Up: l.Up, RoundTrip: l.RTT.Seconds(), RaftBytes: l.RaftWire, PayloadBytes: l.PayloadWire,
 		Sent: l.Sent.Exchanges, Received: l.Received.Exchanges, UnderWay: l.Flying, Saturated: l.Saturated,
 		Gaps: l.Gaps, Dials: l.Dials,
@@ -95,8 +94,8 @@ func linkCounters(l peer.Stats) admin.LinkCounters {
 }
 
 // seconds converts the flusher's histogram, whose bucket i holds the durations below 64 µs << i, to seconds.
-func seconds(h fsync.Histogram) admin.Histogram {
-	out := admin.Histogram{Count: h.Count, Sum: float64(h.Sum) / 1e9}
+func seconds(h fsync.Histogram) status.Histogram {
+	out := status.Histogram{Count: h.Count, Sum: float64(h.Sum) / 1e9}
 	var below uint64
 	for i := range len(h.Buckets) - 1 { // the last one has no limit
 		below += h.Buckets[i]

@@ -7,8 +7,8 @@ import (
 	jsonv2 "github.com/go-json-experiment/json"
 	json "github.com/go-json-experiment/json/v1" // as encoding/json, and decodes faster
 
-	"weida/broker/admin"
 	"weida/broker/wire"
+	"weida/internal/admin/status"
 )
 
 // form says where the JSON of a call has its request and its reply:
@@ -20,7 +20,7 @@ type form struct {
 	// users puts the call into the op "users". The request is then {"op": "users", "users": {"uid": UID, "kind": KIND,
 	// KEY: REQUEST}}, and the reply is {"users": {KEY: REPLY}}. Without a key for the reply, it is {"users": REPLY}.
 	users bool
-	kind  admin.UserKind
+	kind  status.UserKind
 }
 
 // releasedForms has the forms of the calls that releases up to cluster version 8 know. It never changes.
@@ -37,13 +37,13 @@ var releasedForms = map[string]form{
 
 	"backlog":          {users: true, request: "backlog", reply: "backlog"},
 	"count":            {users: true, request: "count", reply: "counts"},
-	"endProducers":     {users: true, request: "end", reply: "ended", kind: admin.Producers},
-	"endSubscriptions": {users: true, request: "end", reply: "ended", kind: admin.Subscriptions},
+	"endProducers":     {users: true, request: "end", reply: "ended", kind: status.Producers},
+	"endSubscriptions": {users: true, request: "end", reply: "ended", kind: status.Subscriptions},
 	"hold":             {users: true, request: "hold", reply: "moved"},
 	"loss":             {users: true, request: "loss", reply: "loss"},
 	"messageGroups":    {users: true, request: "groups", reply: "groups"},
-	"producers":        {users: true, request: "page", kind: admin.Producers},
-	"subscriptions":    {users: true, request: "page", reply: "subscriptions", kind: admin.Subscriptions},
+	"producers":        {users: true, request: "page", kind: status.Producers},
+	"subscriptions":    {users: true, request: "page", reply: "subscriptions", kind: status.Subscriptions},
 }
 
 func formOf(call string) form {
@@ -79,7 +79,7 @@ func decodeRequest(b []byte) (request, error) {
 		Group uint64
 		Users struct {
 			UID  uint64
-			Kind admin.UserKind
+			Kind status.UserKind
 		}
 	}
 	fields, err := decode[object](b)

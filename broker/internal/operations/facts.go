@@ -5,7 +5,6 @@ import (
 	"context"
 	"time"
 
-	"weida/broker/admin"
 	"weida/broker/control"
 	"weida/broker/engine"
 	"weida/broker/queue"
@@ -16,18 +15,18 @@ import (
 )
 
 // Live implements admin.Node.
-func (o *Node) Live(uid uint64) (admin.Live, bool) {
+func (o *Node) Live(uid uint64) (status.Live, bool) {
 	summary := o.cluster.Dormant(uid) // first, so that a replica which opens meanwhile is not missed
 	q := o.openQueue(uid)
 	if q == nil {
 		return o.dormantLive(summary)
 	}
-	status := q.Group().Status()
-	if status.Role != raftstore.Owner && status.Role != raftstore.LeaderRole {
-		return admin.Live{}, false // only the leader reports these numbers
+	raft := q.Group().Status()
+	if raft.Role != raftstore.Owner && raft.Role != raftstore.LeaderRole {
+		return status.Live{}, false // only the leader reports these numbers
 	}
-	live := admin.Live{
-		Leader: o.c.Name, Term: uint64(status.Marks.Term), DiskBytes: uint64(status.Store.PhysicalBytes),
+	live := status.Live{
+		Leader: o.c.Name, Term: uint64(raft.Marks.Term), DiskBytes: uint64(raft.Store.PhysicalBytes),
 		Consumers: q.Stats().Consumers, OldestAgeSeconds: q.OldestAge().Seconds(),
 		OldestReadyAgeSeconds: q.OldestReadyAge().Seconds(),
 	}
@@ -47,8 +46,8 @@ func (o *Node) Live(uid uint64) (admin.Live, bool) {
 		live.Consumers += s.BusyPolls()
 		live.DataLoss, live.Streamed, live.Pause = dataLossOf(s), k.Streamed, pauseOf(s, now)
 	})
-	if status.ReadOnly != nil {
-		live.Trouble = status.ReadOnly.Error()
+	if raft.ReadOnly != nil {
+		live.Trouble = raft.ReadOnly.Error()
 	}
 	live.DeadLetterTrouble, live.History = q.MoveTrouble(), o.historyOf(q)
 	o.addNotices(&live, q)
@@ -59,15 +58,15 @@ func (o *Node) Live(uid uint64) (admin.Live, bool) {
 const allGroups = 0
 
 // Local implements admin.Node.
-func (o *Node) Local() admin.Facts { return o.facts(allGroups) }
+func (o *Node) Local() status.Facts { return o.facts(allGroups) }
 
 // facts reports on the control group, and on one other group or allGroups.
-func (o *Node) facts(group uint64) admin.Facts {
+func (o *Node) facts(group uint64) status.Facts {
 	disk := o.disk()
-	f := admin.Facts{
+	f := status.Facts{
 		Node: o.number(), Name: o.c.Name, At: o.cluster.Clocks.Own().UnixMilli(), Disk: &disk,
 		MaxClusterVersion: o.c.MaxVersion, ClockOffsetMS: o.cluster.Clocks.Offset().Milliseconds(),
-		Groups: []admin.Group{admin.GroupOf(o.registry.Group().Status(), "", raftstore.TickEvery)},
+		Groups: []status.Group{status.GroupOf(o.registry.Group().Status(), "", raftstore.TickEvery)},
 	}
 	f.Latency, f.Kafka, f.Unopened = o.c.Latency.Histograms(), o.Ports.Kafka.Load(), o.cluster.Unopened()
 	f.Slow = string(o.slow.Sign())
@@ -98,11 +97,11 @@ func (o *Node) facts(group uint64) admin.Facts {
 }
 
 // groupOf reports on an open replica.
-func (o *Node) groupOf(q *engine.Queue) admin.Group {
-	status, counts := q.Group().Status(), q.Counts()
-	g := admin.GroupOf(status, q.Name(), raftstore.TickEvery)
-	g.Tail = &admin.Tail{Term: uint64(status.LastTerm), Messages: counts.Present(), NextOffset: counts.In}
-	if ref := status.Damage.Shared; ref != (raftstore.BodyRef{}) {
+func (o *Node) groupOf(q *engine.Queue) status.Group {
+	raft, counts := q.Group().Status(), q.Counts()
+	g := status.GroupOf(raft, q.Name(), raftstore.TickEvery)
+	g.Tail = &status.Tail{Term: uint64(raft.LastTerm), Messages: counts.Present(), NextOffset: counts.In}
+	if ref := raft.Damage.Shared; ref != (raftstore.BodyRef{}) {
 		q.Read(func(s *queue.State) {
 			if offset, found := s.OffsetOf(queue.Ref{Term: uint64(ref.Term), Seq: ref.Seq}); found {
 				g.Damage.Offset = &offset
@@ -111,7 +110,7 @@ func (o *Node) groupOf(q *engine.Queue) admin.Group {
 	}
 	if live, ok := o.Live(g.ID); ok {
 		g.Live = &live
-		terms := lists.Map(q.TermStarts(), func(t engine.TermStart) admin.TermStart { return admin.TermStart(t) })
+		terms := lists.Map(q.TermStarts(), func(t engine.TermStart) status.TermStart { return status.TermStart(t) })
 		if g.Replication != nil && len(terms) > 0 {
 			g.TermStarts = &terms
 		}
@@ -135,23 +134,23 @@ func (o *Node) queuesOf(group uint64) []control.Queue {
 }
 
 // Others implements admin.Node.
-func (o *Node) Others(ctx context.Context) []admin.Facts { return o.otherFacts(ctx, allGroups) }
+func (o *Node) Others(ctx context.Context) []status.Facts { return o.otherFacts(ctx, allGroups) }
 
-// GroupFacts implements httpapi.Operations.
-func (o *Node) GroupFacts(ctx context.Context, group uint64) []admin.Facts {
-	return append([]admin.Facts{o.facts(group)}, o.otherFacts(ctx, group)...)
+// GroupFacts implements admin.Node.
+func (o *Node) GroupFacts(ctx context.Context, group uint64) []status.Facts {
+	return append([]status.Facts{o.facts(group)}, o.otherFacts(ctx, group)...)
 }
 
 // readFacts asks for the facts about one group, or about allGroups. An older node reports on all groups.
-var readFacts = declare(nodeCall[none, *admin.Facts]{
+var readFacts = declare(nodeCall[none, *status.Facts]{
 	name: "groups",
-	serve: func(o *Node, _ context.Context, group uint64, _ none) (*admin.Facts, error) {
+	serve: func(o *Node, _ context.Context, group uint64, _ none) (*status.Facts, error) {
 		return new(o.facts(group)), nil
 	},
 })
 
-func (o *Node) otherFacts(ctx context.Context, group uint64) []admin.Facts {
-	return askAll(o.others(), func(node *control.Node) (f admin.Facts) {
+func (o *Node) otherFacts(ctx context.Context, group uint64) []status.Facts {
+	return askAll(o.others(), func(node *control.Node) (f status.Facts) {
 		o.awaitFirstLink(ctx, raftstore.NodeID(node.Number()))
 		facts, err := readFacts.forGroup(ctx, o, node.Number(), group, none{})
 		if peers := o.cluster.Peers; err != nil && peers != nil {

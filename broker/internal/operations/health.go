@@ -4,41 +4,41 @@ import (
 	"fmt"
 	"slices"
 
-	"weida/broker/admin"
 	"weida/broker/control"
 	"weida/broker/engine"
+	"weida/internal/admin/status"
 	"weida/raftstore"
 )
 
 // Health implements admin.Node. A queue's problem never makes the node unready: a load balancer would then take the
 // node from all other queues, and usually every node at once.
-func (o *Node) Health() (h admin.Health) {
+func (o *Node) Health() (h status.Health) {
 	if err := o.c.Host.Err(); err != nil {
-		h.Alive = append(h.Alive, admin.Problem{
+		h.Alive = append(h.Alive, status.Problem{
 			Object: "node", What: "storage failed: " + err.Error(),
 			Effect: "nothing is confirmed any more; earlier evidence holds if the disk keeps its data",
 			Remedy: "repair the storage, then start the node again",
 		})
 	}
 	if o.c.Clients.Context().Err() != nil {
-		h.Ready = append(h.Ready, admin.Problem{
+		h.Ready = append(h.Ready, status.Problem{
 			Object: "node", What: "the node is stopping", Effect: "new work is refused", Remedy: "wait until it is back",
 		})
 	}
 	if n := o.cluster.Unopened(); n > 0 {
-		h.Ready = append(h.Ready, admin.Problem{
+		h.Ready = append(h.Ready, status.Problem{
 			Object: "node", What: fmt.Sprintf("the node has just started, and has %d logs left to open", n),
 			Effect: "a queue that a client asks for is opened first", Remedy: "wait",
 		})
 	}
 	if err := o.registry.Err(); err != nil {
-		h.Ready = append(h.Ready, admin.Problem{
+		h.Ready = append(h.Ready, status.Problem{
 			Object: "control log", What: err.Error(), Effect: "resources cannot be changed; queues keep serving",
 			Remedy: "repair the disk and restart the node",
 		})
 	}
 	if o.cutOff() {
-		h.Ready = append(h.Ready, admin.Problem{
+		h.Ready = append(h.Ready, status.Problem{
 			Object: "node", What: "it reaches no majority of the cluster",
 			Effect: "it knows no leader of the control group, or of any replicated queue that it holds",
 			Remedy: "start the other nodes, or check the network; `weida status` names those that do not answer",
@@ -46,7 +46,7 @@ func (o *Node) Health() (h admin.Health) {
 	}
 	for _, k := range o.registry.Copy().Queues {
 		if what := o.queueProblem(&k); what != "" {
-			h.Queues = append(h.Queues, admin.Problem{
+			h.Queues = append(h.Queues, status.Problem{
 				Object: "queue " + k.Metadata.Name, What: what,
 				Effect: "it takes no messages; confirmed messages stay if the disk keeps its data; other queues keep serving",
 				Remedy: "`weida describe queue " + k.Metadata.Name + "` and the node's log say more",
@@ -89,13 +89,13 @@ func (o *Node) queueProblem(k *control.Queue) string {
 		return ""
 	}
 	if q := o.cluster.Queues.Of(k); q != nil {
-		status := q.Group().Status()
-		switch r := status.Replication; {
-		case status.ReadOnly != nil:
-			return status.ReadOnly.Error()
+		raft := q.Group().Status()
+		switch r := raft.Replication; {
+		case raft.ReadOnly != nil:
+			return raft.ReadOnly.Error()
 		case r != nil && r.Recovering != nil:
 			return "its replica on this node may have lost unflushed entries, and is recovering"
-		case leaderless(&status):
+		case leaderless(&raft):
 			return "this node knows no leader of it: a majority of its replicas may be down"
 		}
 		return ""

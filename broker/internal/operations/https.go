@@ -59,7 +59,7 @@ func (d *httpsDirectory) lookup(member *control.Node, fresh bool, ask func() sta
 	return e.node
 }
 
-// HTTPS implements httpapi.Operations.
+// HTTPS implements admin.Node.
 func (o *Node) HTTPS(ctx context.Context, members []control.Node, fresh bool) []status.HTTPSNode {
 	timeout := httpsAskTimeout
 	if fresh {

@@ -3,21 +3,21 @@ package operations
 import (
 	"context"
 
-	"weida/broker/admin"
 	"weida/broker/control"
 	"weida/broker/queue"
 	"weida/broker/wire"
+	"weida/internal/admin/status"
 )
 
 // dataLossOf returns the data-loss events of a queue, or nil if it has had none.
-func dataLossOf(s *queue.State) *admin.DataLoss {
+func dataLossOf(s *queue.State) *status.DataLoss {
 	count, latest := s.Losses()
 	if count == 0 {
 		return nil
 	}
-	d := &admin.DataLoss{Count: count, Acknowledged: s.AcknowledgedLosses()}
+	d := &status.DataLoss{Count: count, Acknowledged: s.AcknowledgedLosses()}
 	for _, l := range latest {
-		d.Events = append(d.Events, admin.LossEvent(l))
+		d.Events = append(d.Events, status.LossEvent(l))
 	}
 	return d
 }
@@ -39,18 +39,18 @@ type lossRequest struct {
 	DryRun bool   `json:"dryRun"`
 }
 
-var acknowledgeLoss = declareOnLeader(leaderCall[lossRequest, *admin.DataLoss]{
+var acknowledgeLoss = declareOnLeader(leaderCall[lossRequest, *status.DataLoss]{
 	name: "loss", version: control.MaintenanceVersion, what: "Acknowledging a data-loss event",
 	changes: func(r lossRequest) bool { return !r.DryRun }, serve: ledQueue.acknowledgeLoss,
 })
 
-// AcknowledgeLoss implements httpapi.Operations.
-func (o *Node) AcknowledgeLoss(ctx context.Context, uid, term uint64, dry bool) (*admin.DataLoss, error) {
+// AcknowledgeLoss implements admin.Node.
+func (o *Node) AcknowledgeLoss(ctx context.Context, uid, term uint64, dry bool) (*status.DataLoss, error) {
 	return acknowledgeLoss.onLeader(ctx, o, uid, lossRequest{Term: term, DryRun: dry})
 }
 
 // acknowledgeLoss returns the events as they were before it acknowledged them.
-func (l ledQueue) acknowledgeLoss(ctx context.Context, r lossRequest) (before *admin.DataLoss, _ *wire.Error) {
+func (l ledQueue) acknowledgeLoss(ctx context.Context, r lossRequest) (before *status.DataLoss, _ *wire.Error) {
 	if err := l.confirmLeadership(ctx); err != nil {
 		return nil, err
 	}

@@ -43,7 +43,7 @@ func (o *Node) Try(m control.Mutation) control.Result {
 	return o.registry.Try(m)
 }
 
-// AwaitNodes implements httpapi.Operations.
+// AwaitNodes implements admin.Node.
 func (o *Node) AwaitNodes(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, registry.LeaderTimeout)
 	defer cancel()
@@ -112,7 +112,7 @@ func (o *Node) commit(ctx context.Context, c control.Command) (control.Result, e
 	return res, nil
 }
 
-// Recover implements admin.Recoverer.
+// Recover implements admin.Node.
 func (o *Node) Recover(ctx context.Context, c control.Recover) (control.Result, error) {
 	return o.commit(ctx, control.Command{Recover: &c})
 }
@@ -199,10 +199,10 @@ func checkConnector(spec *control.ConnectorSpec, drivers []driver.Driver) error 
 	return connector.CheckWith(*spec, drivers)
 }
 
-// ReadState implements httpapi.Operations.
+// ReadState implements admin.Node.
 func (o *Node) ReadState(f func(*control.State)) { o.registry.Read(f) }
 
-// Bind implements httpapi.Operations.
+// Bind implements admin.Node.
 func (o *Node) Bind(ctx context.Context, c control.Bind, dry bool) (control.Result, error) {
 	if err := c.Validate(); err != nil {
 		return control.Result{Err: err}, nil

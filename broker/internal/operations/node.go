@@ -14,7 +14,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"weida/broker/admin"
 	"weida/broker/connector/driver"
 	"weida/broker/control"
 	"weida/broker/endpoint"
@@ -25,7 +24,6 @@ import (
 	"weida/broker/internal/clientlimit"
 	"weida/broker/internal/cluster"
 	"weida/broker/internal/exchange"
-	"weida/broker/internal/httpapi"
 	"weida/broker/internal/kafkaquorum"
 	"weida/broker/internal/latency"
 	"weida/broker/internal/quota"
@@ -52,8 +50,8 @@ type Config struct {
 	MessageMax  int64
 	Drivers     []driver.Driver
 	MaxVersion  uint32 // the highest cluster version that the node supports
-	Build       admin.Version
-	Consensus   admin.ConsensusSettings
+	Build       status.Version
+	Consensus   status.ConsensusSettings
 	Memory      memory.Budget
 	Redo        bool // the node has the setting
 
@@ -69,7 +67,7 @@ type Config struct {
 	Latency *latency.Recorder
 
 	LogDropped   func() uint64
-	JoinSettings func() admin.JoinSettings
+	JoinSettings func() status.JoinSettings
 	// HTTPS and Certificate describe the https port of a node with a messaging address.
 	HTTPS       func(messaging string) status.HTTPSNode
 	Certificate func(messaging string) status.CertificateState
@@ -79,12 +77,12 @@ type Config struct {
 	IssuerCounters func() []status.IssuerCounters
 }
 
-// Node implements admin.Node and httpapi.Operations on the parts of a node.
+// Node implements admin.Node on the parts of a node.
 type Node struct {
 	// Ports open after the node is made. Each is nil while it is not open.
 	Ports struct {
 		UDP         atomic.Pointer[endpoint.Listener]
-		Kafka       atomic.Pointer[admin.KafkaListener]
+		Kafka       atomic.Pointer[status.KafkaListener]
 		KafkaServer atomic.Pointer[kafkaquorum.Server]
 		AMQP        atomic.Pointer[amqp.Server]
 	}
@@ -105,9 +103,6 @@ type Node struct {
 	loanFailed    atomic.Bool               // the last request for a loan got an error
 	comparedStart atomic.Pointer[string]    // names this start once CompareSummaries runs
 }
-
-// Package admin finds the methods beyond admin.Node at run time, so they are checked here.
-var _ httpapi.Operations = (*Node)(nil)
 
 // New returns the operations of a node.
 func New(c Config) *Node {
@@ -130,11 +125,11 @@ func (o *Node) Start() {
 	}
 }
 
-// JoinSettings implements httpapi.Operations.
-func (o *Node) JoinSettings() admin.JoinSettings { return o.c.JoinSettings() }
+// JoinSettings implements admin.Node.
+func (o *Node) JoinSettings() status.JoinSettings { return o.c.JoinSettings() }
 
 // Registry implements admin.Node.
-func (o *Node) Registry() admin.Registry { return o.withQuotaBytes(o.registry.Copy()) }
+func (o *Node) Registry() status.Registry { return o.withQuotaBytes(o.registry.Copy()) }
 
 // Moved implements admin.Node.
 func (o *Node) Moved() <-chan struct{} { return o.registry.Changed() }
@@ -142,13 +137,13 @@ func (o *Node) Moved() <-chan struct{} { return o.registry.Changed() }
 // Done implements admin.Node.
 func (o *Node) Done() <-chan struct{} { return o.c.Clients.Context().Done() }
 
-// Nodes implements httpapi.Operations.
+// Nodes implements admin.Node.
 func (o *Node) Nodes() (nodes []control.Node) {
 	o.registry.Read(func(s *control.State) { nodes = s.Nodes() })
 	return nodes
 }
 
-// Features implements httpapi.Operations.
+// Features implements admin.Node.
 func (o *Node) Features(ctx context.Context) []string {
 	if !o.cluster.ReportVersion(ctx, control.MaintenanceVersion) {
 		return nil
@@ -160,16 +155,18 @@ func (o *Node) Features(ctx context.Context) []string {
 	return features
 }
 
-// CatchUp implements httpapi.Operations.
+// CatchUp implements admin.Node.
 func (o *Node) CatchUp(ctx context.Context) bool { return o.cluster.CatchUp(ctx) }
 
 // Changes implements admin.Node.
-func (o *Node) Changes(after uint64, most int) (page admin.Changes) {
+func (o *Node) Changes(after uint64, most int) (page status.Changes) {
 	o.registry.Read(func(s *control.State) {
 		list, held := s.Changes(after, most)
-		page = admin.Changes{UpTo: s.Version(), Gone: !held}
+		page = status.Changes{UpTo: s.Version(), Gone: !held}
 		for _, c := range list {
-			change := admin.Change{Version: c.Version, Type: admin.EventType(c.Event), Kind: c.Kind, Object: kinds.InChange(&c)}
+			change := status.Change{
+				Version: c.Version, Type: status.EventType(c.Event), Kind: c.Kind, Object: kinds.InChange(&c),
+			}
 			page.List = append(page.List, change)
 		}
 		if len(list) >= most {
@@ -204,5 +201,5 @@ func (o *Node) others() []control.Node {
 	return nodes
 }
 
-// Connectors implements httpapi.Operations.
-func (o *Node) Connectors() []admin.ConnectorActivity { return o.cluster.Connectors() }
+// Connectors implements admin.Node.
+func (o *Node) Connectors() []status.ConnectorActivity { return o.cluster.Connectors() }

@@ -32,7 +32,7 @@ var pause = declareOnLeader(leaderCall[status.PauseRequest, status.PauseResponse
 	changes: func(r status.PauseRequest) bool { return !r.DryRun },
 })
 
-// Pause implements httpapi.Operations.
+// Pause implements admin.Node.
 func (o *Node) Pause(ctx context.Context, uid uint64, r status.PauseRequest) (status.PauseResponse, error) {
 	return pause.onLeader(ctx, o, uid, r)
 }

@@ -11,7 +11,7 @@ import (
 	"weida/internal/cluster/placement"
 )
 
-// SetPlacement implements httpapi.Operations.
+// SetPlacement implements admin.Node.
 func (o *Node) SetPlacement(ctx context.Context, c control.SetPlacement) (control.Result, error) {
 	o.cluster.AwaitVersion(ctx, feature.Placement) // Check says why the wait has failed
 	if err := c.Check(o.cluster.Version()); err != nil {

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"weida/broker/admin"
 	"weida/broker/control"
 	"weida/broker/engine"
 	"weida/broker/internal/registry"
@@ -29,8 +28,8 @@ const (
 	dryRunTime  = 20 * time.Second
 )
 
-// Redrive implements httpapi.Operations.
-func (o *Node) Redrive(ctx context.Context, r admin.Redrive) (admin.RedriveResponse, error) {
+// Redrive implements admin.Node.
+func (o *Node) Redrive(ctx context.Context, r status.Redrive) (status.RedriveResponse, error) {
 	loads := make(map[string]capacity.Load)
 	res, err := o.redriveParts(ctx, r, loads)
 	for _, name := range slices.Sorted(maps.Keys(res.Targets)) {
@@ -51,11 +50,11 @@ func (o *Node) Redrive(ctx context.Context, r admin.Redrive) (admin.RedriveRespo
 }
 
 // redriveParts asks the queue's leader for one part after another. A dry run adds each target's load to loads.
-func (o *Node) redriveParts(ctx context.Context, r admin.Redrive, loads map[string]capacity.Load) (
-	admin.RedriveResponse, error,
+func (o *Node) redriveParts(ctx context.Context, r status.Redrive, loads map[string]capacity.Load) (
+	status.RedriveResponse, error,
 ) {
 	k, _ := o.registry.QueueOf(r.Queue)
-	res := admin.RedriveResponse{
+	res := status.RedriveResponse{
 		Queue: k.Metadata.Name, Targets: map[string]uint64{}, Skipped: map[string]uint64{}, Next: r.Start, End: r.End,
 		DryRun: r.DryRun,
 	}
@@ -150,7 +149,7 @@ func (o *Node) previewTarget(ctx context.Context, t capacity.Target, added capac
 }
 
 // liveAnywhere returns the counts of a queue's leader, or zeros if none answers.
-func (o *Node) liveAnywhere(ctx context.Context, uid uint64) admin.Live {
+func (o *Node) liveAnywhere(ctx context.Context, uid uint64) status.Live {
 	for _, facts := range o.GroupFacts(ctx, uid) {
 		for _, g := range facts.Groups {
 			if g.ID == uid && g.Live != nil {
@@ -158,10 +157,10 @@ func (o *Node) liveAnywhere(ctx context.Context, uid uint64) admin.Live {
 			}
 		}
 	}
-	return admin.Live{}
+	return status.Live{}
 }
 
-func addPart(res *admin.RedriveResponse, part *engine.RedriveResult) {
+func addPart(res *status.RedriveResponse, part *engine.RedriveResult) {
 	for name, n := range part.Moved {
 		res.Targets[name] += n
 		res.Moved += n
@@ -260,7 +259,7 @@ var hold = declareOnLeader(leaderCall[holdRequest, uint64]{
 	name: "hold", version: control.MaintenanceVersion, what: "Holding dead letters", serve: ledQueue.holdMoves,
 })
 
-// HoldMoves implements httpapi.Operations.
+// HoldMoves implements admin.Node.
 func (o *Node) HoldMoves(ctx context.Context, uid, id uint64, d time.Duration) (moved uint64, _ error) {
 	return hold.onLeader(ctx, o, uid, holdRequest{ID: id, For: d})
 }

@@ -7,7 +7,7 @@ import (
 	"weida/internal/cluster/feature"
 )
 
-// EndRestore implements httpapi.Operations. Only a build of feature.RestoredClusters can be a member of a restored
+// EndRestore implements admin.Node. Only a build of feature.RestoredClusters can be a member of a restored
 // cluster, so the command is proposed in no other.
 func (o *Node) EndRestore(ctx context.Context, c control.EndRestore) (control.Result, error) {
 	if !o.cluster.ID().Restored() {

@@ -18,7 +18,7 @@ var searchMessages = declareOnLeader(leaderCall[status.SearchQuery, status.Searc
 	name: "search", version: feature.Levers, what: "A search", serve: ledQueue.search,
 })
 
-// Search implements httpapi.Operations.
+// Search implements admin.Node.
 func (o *Node) Search(ctx context.Context, uid uint64, q status.SearchQuery) (status.SearchResult, error) {
 	if len(q.AlsoContains)+len(q.AlsoMatches) > 0 && !o.cluster.AwaitVersion(ctx, feature.RepeatedConditions) {
 		return status.SearchResult{}, o.needsUpgrade("A search for several texts or patterns", feature.RepeatedConditions)
@@ -54,7 +54,7 @@ var takeSelection = declareOnLeader(leaderCall[status.SelectionRequest, selectio
 	changes: func(r status.SelectionRequest) bool { return !r.DryRun },
 })
 
-// TakeSelection implements httpapi.Operations.
+// TakeSelection implements admin.Node.
 func (o *Node) TakeSelection(ctx context.Context, uid uint64, r status.SelectionRequest) (
 	status.SelectionResponse, error,
 ) {

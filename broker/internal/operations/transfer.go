@@ -6,10 +6,10 @@ import (
 	"fmt"
 	"slices"
 
-	"weida/broker/admin"
 	"weida/broker/control"
 	"weida/broker/internal/registry"
 	"weida/broker/wire"
+	"weida/internal/admin/status"
 	"weida/internal/cluster/feature"
 	"weida/raftstore"
 )
@@ -41,7 +41,7 @@ func (o *Node) Transfer(ctx context.Context, group, to uint64, stay bool) error 
 	return err
 }
 
-// KeepLeader implements httpapi.Operations.
+// KeepLeader implements admin.Node.
 func (o *Node) KeepLeader(ctx context.Context, group, node uint64) (bool, error) {
 	return o.placeLeader(ctx, group, node)
 }
@@ -92,7 +92,7 @@ func (o *Node) transferNow(ctx context.Context, group, to uint64, stay bool) err
 	}
 	if leader == 0 {
 		for _, f := range o.Others(ctx) {
-			if slices.ContainsFunc(f.Groups, func(g admin.Group) bool { return g.ID == group && g.Role == admin.RoleLeader }) {
+			if slices.ContainsFunc(f.Groups, func(g status.Group) bool { return g.ID == group && g.Role == status.RoleLeader }) {
 				leader = f.Node
 			}
 		}

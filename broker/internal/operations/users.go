@@ -7,7 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"weida/broker/admin"
 	"weida/broker/connector/driver"
 	"weida/broker/control"
 	"weida/broker/endpoint"
@@ -15,6 +14,7 @@ import (
 	"weida/broker/internal/access"
 	"weida/broker/queue"
 	"weida/broker/wire"
+	"weida/internal/admin/status"
 	"weida/internal/protocol/copies"
 )
 
@@ -23,40 +23,40 @@ import (
 // aboutUsers is the subject of the error about a cluster whose version is too low for the calls about users.
 const aboutUsers = "Listing and deleting subscriptions and producers"
 
-var listSubscriptions = declareOnLeader(leaderCall[admin.UsersPage, admin.SubscriptionList]{
+var listSubscriptions = declareOnLeader(leaderCall[status.UsersPage, status.SubscriptionList]{
 	name: "subscriptions", version: control.DeliveryVersion, what: aboutUsers,
-	serve: func(l ledQueue, _ context.Context, p admin.UsersPage) (admin.SubscriptionList, *wire.Error) {
+	serve: func(l ledQueue, _ context.Context, p status.UsersPage) (status.SubscriptionList, *wire.Error) {
 		return l.node.subscriptionList(pageOf(l.q.Subscriptions(), p)), nil
 	},
 })
 
 // producerPage is a page of a queue's producer ids.
 type producerPage struct {
-	Producers admin.ProducerList `json:"producers"`
-	Lows      map[string]uint64  `json:"lows,omitempty"` // of those that are a connector's copies
+	Producers status.ProducerList `json:"producers"`
+	Lows      map[string]uint64   `json:"lows,omitempty"` // of those that are a connector's copies
 }
 
-var listProducers = declareOnLeader(leaderCall[admin.UsersPage, producerPage]{
+var listProducers = declareOnLeader(leaderCall[status.UsersPage, producerPage]{
 	name: "producers", version: control.DeliveryVersion, what: aboutUsers,
-	serve: func(l ledQueue, _ context.Context, p admin.UsersPage) (producerPage, *wire.Error) {
+	serve: func(l ledQueue, _ context.Context, p status.UsersPage) (producerPage, *wire.Error) {
 		list := l.node.producerList(pageOf(l.q.Producers(l.term), p))
 		return producerPage{list, lowsOf(l.q, list.Items)}, nil
 	},
 })
 
-// Subscriptions implements admin.QueueUsers.
-func (o *Node) Subscriptions(ctx context.Context, uid uint64, p admin.UsersPage) (admin.SubscriptionList, error) {
+// Subscriptions implements admin.Node.
+func (o *Node) Subscriptions(ctx context.Context, uid uint64, p status.UsersPage) (status.SubscriptionList, error) {
 	return listSubscriptions.onLeader(ctx, o, uid, p)
 }
 
-// Producers implements admin.QueueUsers.
-func (o *Node) Producers(ctx context.Context, uid uint64, p admin.UsersPage) (admin.ProducerList, error) {
+// Producers implements admin.Node.
+func (o *Node) Producers(ctx context.Context, uid uint64, p status.UsersPage) (status.ProducerList, error) {
 	page, err := listProducers.onLeader(ctx, o, uid, p)
 	return page.Producers, err
 }
 
 // lowsOf returns the lowest remembered sequence of each producer that holds the copies of a connector.
-func lowsOf(q *engine.Queue, producers []admin.Producer) map[string]uint64 {
+func lowsOf(q *engine.Queue, producers []status.Producer) map[string]uint64 {
 	lows := make(map[string]uint64)
 	q.Read(func(s *queue.State) {
 		for i := range producers {
@@ -69,10 +69,10 @@ func lowsOf(q *engine.Queue, producers []admin.Producer) map[string]uint64 {
 }
 
 // pageOf returns a page of a sorted list, and the name of the next page.
-func pageOf(list []engine.Use, page admin.UsersPage) (_ []engine.Use, next string) {
+func pageOf(list []engine.Use, page status.UsersPage) (_ []engine.Use, next string) {
 	first, _ := findUse(list, string(page.From))
 	if list, limit := list[first:], max(page.Limit, 1); len(list) > limit {
-		return list[:limit], admin.NextPage(list[limit].ID)
+		return list[:limit], status.NextPage(list[limit].ID)
 	}
 	return list[first:], ""
 }
@@ -81,28 +81,28 @@ func findUse(list []engine.Use, id string) (int, bool) {
 	return slices.BinarySearchFunc(list, id, func(u engine.Use, id string) int { return strings.Compare(u.ID, id) })
 }
 
-func (o *Node) subscriptionList(page []engine.Use, next string) admin.SubscriptionList {
+func (o *Node) subscriptionList(page []engine.Use, next string) status.SubscriptionList {
 	names, now := o.identityNames(), time.Now()
-	items := make([]admin.Subscription, len(page))
+	items := make([]status.Subscription, len(page))
 	for i, u := range page {
-		items[i] = admin.Subscription{
+		items[i] = status.Subscription{
 			ID: u.ID, Client: names.of(u.Identity), Attached: u.Connected, Active: u.Active,
 			LastActivity: lastActivity(u, now), IdleSeconds: u.Idle.Seconds(), Unsettled: u.Unsettled,
 		}
 	}
-	return admin.SubscriptionList{Items: items, Next: next}
+	return status.SubscriptionList{Items: items, Next: next}
 }
 
-func (o *Node) producerList(page []engine.Use, next string) admin.ProducerList {
+func (o *Node) producerList(page []engine.Use, next string) status.ProducerList {
 	names, now := o.identityNames(), time.Now()
-	items := make([]admin.Producer, len(page))
+	items := make([]status.Producer, len(page))
 	for i, u := range page {
-		items[i] = admin.Producer{
+		items[i] = status.Producer{
 			ID: u.ID, Client: names.of(u.Identity), Connected: u.Connected,
 			LastActivity: lastActivity(u, now), IdleSeconds: u.Idle.Seconds(), NextSeq: u.NextSeq, Messages: u.Messages,
 		}
 	}
-	return admin.ProducerList{Items: items, Next: next}
+	return status.ProducerList{Items: items, Next: next}
 }
 
 func lastActivity(u engine.Use, now time.Time) string {
@@ -137,7 +137,7 @@ func (n identityNames) of(identity endpoint.Fingerprint) string {
 // ProducerIDs lists the producer ids of a queue, so that a deleted source can remove its own.
 func (o *Node) ProducerIDs(ctx context.Context, uid uint64) (map[string]driver.Progress, error) {
 	ids := make(map[string]driver.Progress)
-	for page := (admin.UsersPage{Limit: admin.UsersPageMax}); ; {
+	for page := (status.UsersPage{Limit: status.UsersPageMax}); ; {
 		reply, err := listProducers.onLeader(ctx, o, uid, page)
 		if err != nil {
 			return nil, err

@@ -7,10 +7,10 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"weida/broker/admin"
 	"weida/broker/control"
 	"weida/broker/engine"
 	"weida/broker/wire"
+	"weida/internal/admin/status"
 	"weida/internal/protocol/copies"
 )
 
@@ -21,25 +21,25 @@ const endersMax = engine.BatchMax
 
 var endSubscriptions, endProducers = declareEnd("endSubscriptions"), declareEnd("endProducers")
 
-func declareEnd(name string) leaderCall[admin.EndRequest, []string] {
-	return declareOnLeader(leaderCall[admin.EndRequest, []string]{
+func declareEnd(name string) leaderCall[status.EndRequest, []string] {
+	return declareOnLeader(leaderCall[status.EndRequest, []string]{
 		name: name, version: control.DeliveryVersion, what: aboutUsers, serve: ledQueue.end,
-		changes: func(r admin.EndRequest) bool { return !r.DryRun },
+		changes: func(r status.EndRequest) bool { return !r.DryRun },
 	})
 }
 
-// End implements admin.QueueUsers.
-func (o *Node) End(ctx context.Context, uid uint64, r admin.EndRequest) ([]string, error) {
-	if r.Kind == admin.Subscriptions {
+// End implements admin.Node.
+func (o *Node) End(ctx context.Context, uid uint64, r status.EndRequest) ([]string, error) {
+	if r.Kind == status.Subscriptions {
 		return endSubscriptions.onLeader(ctx, o, uid, r)
 	}
 	return endProducers.onLeader(ctx, o, uid, r)
 }
 
 // end returns the ids that it has ended. It keeps those of connectors.
-func (l ledQueue) end(ctx context.Context, r admin.EndRequest) (ids []string, err *wire.Error) {
+func (l ledQueue) end(ctx context.Context, r status.EndRequest) (ids []string, err *wire.Error) {
 	list, end := l.q.Subscriptions, l.term.EndSubscription
-	if r.Kind == admin.Producers {
+	if r.Kind == status.Producers {
 		list, end = func() []engine.Use { return l.q.Producers(l.term) }, l.term.EndProducer
 		if err := engine.CheckEndProducer(string(r.ID)); err != nil {
 			return nil, err
@@ -70,7 +70,7 @@ func (l ledQueue) end(ctx context.Context, r admin.EndRequest) (ids []string, er
 }
 
 // choose returns those of a sorted list that a request names.
-func choose(list []engine.Use, r *admin.EndRequest) []engine.Use {
+func choose(list []engine.Use, r *status.EndRequest) []engine.Use {
 	if len(r.ID) == 0 {
 		return slices.DeleteFunc(list, func(u engine.Use) bool { return !u.IdleFor(r.Idle) })
 	}
@@ -107,8 +107,8 @@ func endAll(list []engine.Use, end func(engine.Use) (bool, *wire.Error)) ([]engi
 
 // sourceOf returns the name of the connector that publishes to a queue with a producer id, or "". A deleted id forgets
 // which of its last sequences are stored. The source would take all of them for stored, and skip the refused ones.
-func (o *Node) sourceOf(q *engine.Queue, kind admin.UserKind, u engine.Use) string {
-	if kind != admin.Producers {
+func (o *Node) sourceOf(q *engine.Queue, kind status.UserKind, u engine.Use) string {
+	if kind != status.Producers {
 		return ""
 	}
 	uid, routed := copies.ConnectorOf(u.ID)

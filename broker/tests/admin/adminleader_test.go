@@ -6,10 +6,10 @@ import (
 	"strings"
 	"testing"
 
-	"weida/broker/admin"
 	"weida/broker/control"
 	"weida/broker/tests/internal/rig"
 	"weida/internal/admin/adminclient"
+	"weida/internal/admin/status"
 	"weida/internal/testbed/inprocess"
 	"weida/internal/testbed/virtual"
 )
@@ -19,7 +19,7 @@ func producersOf(r *rig.Cluster, node int, queue string) (list []adminclient.Use
 	r.T.Helper()
 	var err error
 	r.Until("the queue has a leader", func() bool {
-		list, err = r.Admin(node).Users(r.Ctx, queue, admin.Producers)
+		list, err = r.Admin(node).Users(r.Ctx, queue, status.Producers)
 		return !rig.RefusedAs(err, http.StatusServiceUnavailable)
 	})
 	r.Check(err)
@@ -52,7 +52,7 @@ func TestUsersAreListedAndEndedThroughAnyNode(t *testing.T) {
 				var err error
 				indeterminate := false
 				r.Until("the end of the id is answered", func() bool {
-					_, err = r.Admin(node).EndUsers(r.Ctx, name, admin.Producers, adminclient.EndOptions{ID: id})
+					_, err = r.Admin(node).EndUsers(r.Ctx, name, status.Producers, adminclient.EndOptions{ID: id})
 					indeterminate = indeterminate || rig.RefusedAs(err, http.StatusGatewayTimeout)
 					return !rig.RefusedAs(err, http.StatusGatewayTimeout) && !rig.RefusedAs(err, http.StatusServiceUnavailable)
 				})

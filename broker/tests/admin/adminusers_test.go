@@ -9,12 +9,12 @@ import (
 	"time"
 
 	"weida/broker"
-	"weida/broker/admin"
 	"weida/broker/control"
 	"weida/broker/endpoint"
 	"weida/broker/queue"
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
+	"weida/internal/admin/status"
 	"weida/internal/testbed/inprocess"
 	"weida/internal/testbed/virtual"
 )
@@ -30,7 +30,7 @@ func newUsersRig(t *testing.T, options ...inprocess.Option) *rig.Frames {
 func demoUID(r *rig.Frames) uint64 { return uint64(r.Replica("demo").ID()) }
 
 // endUsers returns the ids that a request has ended in the queue demo.
-func endUsers(r *rig.Frames, request admin.EndRequest) []string {
+func endUsers(r *rig.Frames, request status.EndRequest) []string {
 	r.T.Helper()
 	ids, err := rig.ViewOf(r.Nodes[0]).End(r.Ctx, demoUID(r), request)
 	r.Check(err)
@@ -77,7 +77,7 @@ func TestAdminClearsTheLimitOfProducers(t *testing.T) {
 			"weida delete producers QUEUE --idle")
 
 		var ids []string
-		for page := (admin.UsersPage{Limit: admin.UsersPageMax}); ; {
+		for page := (status.UsersPage{Limit: status.UsersPageMax}); ; {
 			list, err := rig.ViewOf(r.Nodes[0]).Producers(r.Ctx, demoUID(r), page)
 			r.Check(err)
 			for _, p := range list.Items {
@@ -96,15 +96,15 @@ func TestAdminClearsTheLimitOfProducers(t *testing.T) {
 			t.Fatalf("the pages have %d ids, or are not in order", len(ids))
 		}
 
-		if ids := endUsers(r, admin.EndRequest{Kind: admin.Producers, Idle: 24 * time.Hour}); len(ids) > 0 {
+		if ids := endUsers(r, status.EndRequest{Kind: status.Producers, Idle: 24 * time.Hour}); len(ids) > 0 {
 			t.Errorf("%d ids were idle for a day", len(ids))
 		}
 		for _, dry := range []bool{true, false} {
-			if n := len(endUsers(r, admin.EndRequest{Kind: admin.Producers, DryRun: dry})); n != queue.ProducersMax-2 {
+			if n := len(endUsers(r, status.EndRequest{Kind: status.Producers, DryRun: dry})); n != queue.ProducersMax-2 {
 				t.Errorf("dry run %v: ended %d ids, want all but the connected one and the mover's", dry, n)
 			}
 		}
-		byID := admin.EndRequest{Kind: admin.Producers, ID: []byte(mover)}
+		byID := status.EndRequest{Kind: status.Producers, ID: []byte(mover)}
 		if _, err := rig.ViewOf(r.Nodes[0]).End(r.Ctx, demoUID(r), byID); err == nil {
 			t.Error("the mover's id was ended")
 		}
@@ -129,8 +129,8 @@ func TestAdminClearsTheLimitOfSubscriptions(t *testing.T) {
 		endsWith(r.Ask(&wire.OpenConsumer{Queue: "demo", Subscription: "new"}, &wire.Credit{Limit: 1}), wire.TooManySubs,
 			"weida delete subscriptions QUEUE --idle")
 
-		list, err := rig.ViewOf(r.Nodes[0]).Subscriptions(r.Ctx, demoUID(r), admin.UsersPage{Limit: admin.UsersPageMax})
-		if err != nil || len(list.Items) != admin.UsersPageMax {
+		list, err := rig.ViewOf(r.Nodes[0]).Subscriptions(r.Ctx, demoUID(r), status.UsersPage{Limit: status.UsersPageMax})
+		if err != nil || len(list.Items) != status.UsersPageMax {
 			t.Fatalf("listed %d: %v", len(list.Items), err)
 		}
 		if s := list.Items[0]; s.ID != "live" || !s.Attached || !s.Active || s.Unsettled != 1 || s.LastActivity == "" ||
@@ -139,7 +139,7 @@ func TestAdminClearsTheLimitOfSubscriptions(t *testing.T) {
 		}
 		ended := 0
 		r.Until("the idle ones have ended", func() bool {
-			ended += len(endUsers(r, admin.EndRequest{Kind: admin.Subscriptions}))
+			ended += len(endUsers(r, status.EndRequest{Kind: status.Subscriptions}))
 			return ended >= queue.RaisedSubscriptionsMax-1
 		})
 		live.Settle(held, wire.Accept, wire.OK)
@@ -154,7 +154,7 @@ func TestAdminEndsAConnectedSubscription(t *testing.T) {
 		hung := r.DemoConsumer("hung", 1)
 		r.DemoProducer(wire.Stored(wire.Flushed)).Put(1, "one")
 		hung.Get(0, 1, "one")
-		if ids := endUsers(r, admin.EndRequest{Kind: admin.Subscriptions, ID: []byte("hung")}); len(ids) != 1 {
+		if ids := endUsers(r, status.EndRequest{Kind: status.Subscriptions, ID: []byte("hung")}); len(ids) != 1 {
 			t.Fatalf("ended %q", ids)
 		}
 		endsWith(hung, wire.Unsubscribed, "by an admin")
@@ -177,7 +177,7 @@ func TestEndedProducerIDRefusesRetries(t *testing.T) {
 		r.Key = rotated
 		endsWith(r.Instance(8, 0), wire.ProducerOwned, "weida delete producer QUEUE ID")
 
-		if ids := endUsers(r, admin.EndRequest{Kind: admin.Producers, ID: []byte("svc")}); len(ids) != 1 {
+		if ids := endUsers(r, status.EndRequest{Kind: status.Producers, ID: []byte("svc")}); len(ids) != 1 {
 			t.Fatalf("ended %q", ids)
 		}
 		endsWith(p, wire.ProducerFenced, `An admin deleted the id "svc"`)

@@ -8,12 +8,12 @@ import (
 	"testing"
 	"time"
 
-	"weida/broker/admin"
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/endpoint"
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
+	"weida/internal/admin/status"
 	"weida/internal/testbed/inprocess"
 	"weida/internal/testbed/tier"
 	"weida/internal/testbed/virtual"
@@ -85,7 +85,7 @@ func TestLostPermissionEndsStreams(t *testing.T) {
 			if res := <-upload; res.Outcome != client.Refused || res.Err.Code != wire.NotAllowed {
 				t.Errorf("%d: the upload ended with %+v, %v", i, res, res.Err)
 			}
-			r.AwaitLive(name, "no consumer", func(l admin.Live) bool { return l.Consumers == 0 })
+			r.AwaitLive(name, "no consumer", func(l status.Live) bool { return l.Consumers == 0 })
 			if n, err := io.Copy(io.Discard, d.Body()); err == nil {
 				t.Errorf("%d: all %d bytes of the open delivery arrived", i, n)
 			}

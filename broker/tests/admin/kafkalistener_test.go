@@ -16,10 +16,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kversion"
 
 	"weida/broker"
-	"weida/broker/admin"
 	"weida/broker/control"
 	"weida/broker/endpoint"
 	"weida/broker/tests/internal/rig"
+	"weida/internal/admin/status"
 	"weida/internal/host/socket"
 	"weida/internal/testbed/inprocess"
 	"weida/internal/testbed/virtual"
@@ -142,7 +142,7 @@ func kafkaClient(r *rig.Cluster, n *broker.Node, quorumVersion int16) *kgo.Clien
 }
 
 // describeQuorum sends the request of `weida quorum describe` to the third node.
-func describeQuorum(r *rig.Cluster, version int16) (res admin.QuorumResponse) {
+func describeQuorum(r *rig.Cluster, version int16) (res status.QuorumResponse) {
 	r.T.Helper()
 	request := fmt.Sprintf(`{"version":%d,"groups":["control","queue/orders"]}`, version)
 	status, answer := r.Request(2, "POST", "/v1/quorum/describe?relay=1", request)
@@ -166,7 +166,7 @@ func quorumDiff(r *rig.Cluster, cl *kgo.Client, version int16) string {
 		return err.Error()
 	}
 	want := describeQuorum(r, version)
-	got := admin.QuorumResponse{Version: int(res.Version), ErrorCode: res.ErrorCode}
+	got := status.QuorumResponse{Version: int(res.Version), ErrorCode: res.ErrorCode}
 	// Timestamps move with each heartbeat, so two readings are only close.
 	near := func(a, b int64) int64 {
 		if a > 0 && max(a-b, b-a) < time.Minute.Milliseconds() {
@@ -179,12 +179,12 @@ func quorumDiff(r *rig.Cluster, cl *kgo.Client, version int16) string {
 		if p.ErrorCode != 0 || len(p.CurrentVoters) != 3 || len(w.CurrentVoters) != 3 || len(p.Observers) != 0 {
 			return fmt.Sprintf("not three voters: %+v, %+v", p, w)
 		}
-		g := admin.GroupQuorum{
+		g := status.GroupQuorum{
 			Group: w.Group, LeaderID: p.LeaderID, LeaderEpoch: p.LeaderEpoch, HighWatermark: p.HighWatermark,
-			Observers: []admin.ReplicaState{},
+			Observers: []status.ReplicaState{},
 		}
 		for j, v := range p.CurrentVoters {
-			s := admin.ReplicaState{ReplicaID: v.ReplicaID, LogEndOffset: v.LogEndOffset}
+			s := status.ReplicaState{ReplicaID: v.ReplicaID, LogEndOffset: v.LogEndOffset}
 			if version >= 1 {
 				s.LastFetchTimestamp = near(v.LastFetchTimestamp, w.CurrentVoters[j].LastFetchTimestamp)
 				s.LastCaughtUpTimestamp = near(v.LastCaughtUpTimestamp, w.CurrentVoters[j].LastCaughtUpTimestamp)
@@ -197,9 +197,9 @@ func quorumDiff(r *rig.Cluster, cl *kgo.Client, version int16) string {
 		got.Groups = append(got.Groups, g)
 	}
 	for _, n := range res.Nodes {
-		node := admin.QuorumNode{NodeID: n.NodeID}
+		node := status.QuorumNode{NodeID: n.NodeID}
 		for _, l := range n.Listeners {
-			node.Listeners = append(node.Listeners, admin.QuorumListener{Name: l.Name, Host: l.Host, Port: l.Port})
+			node.Listeners = append(node.Listeners, status.QuorumListener{Name: l.Name, Host: l.Host, Port: l.Port})
 		}
 		got.Nodes = append(got.Nodes, node)
 	}

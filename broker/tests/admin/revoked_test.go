@@ -4,15 +4,15 @@ import (
 	"fmt"
 	"testing"
 
-	"weida/broker/admin"
 	"weida/broker/control"
 	"weida/broker/tests/internal/rig"
+	"weida/internal/admin/status"
 	"weida/internal/testbed/virtual"
 )
 
 func awaitUnsettled(r *rig.HTTP, queue string, n uint64) (leader int) {
 	r.T.Helper()
-	return r.AwaitLive(queue, fmt.Sprint(n, " unsettled"), func(l admin.Live) bool { return l.Unsettled == n })
+	return r.AwaitLive(queue, fmt.Sprint(n, " unsettled"), func(l status.Live) bool { return l.Unsettled == n })
 }
 
 // takeLease publishes a message to q, and leases it with a token for longer than any test takes.
@@ -46,7 +46,7 @@ func TestLeasesEndWithThePermission(t *testing.T) {
 			r.AddClient("keeper", control.ClientSpec{Consume: []string{"q"}}, "c")
 			r.SetClient("loser", "loser", spec)
 
-			r.AwaitLive("q", "a message is ready", func(l admin.Live) bool { return l.Ready == 1 && l.Unsettled == 1 })
+			r.AwaitLive("q", "a message is ready", func(l status.Live) bool { return l.Ready == 1 && l.Unsettled == 1 })
 			r.Bearer(0, rig.TokenOf("c")).Post(rig.OnQ+"/settle", rig.Settlement(kept, "accept", ""))
 		})
 	}
@@ -63,7 +63,7 @@ func TestLeasesEndAfterARevocationWithoutALeader(t *testing.T) {
 		r.Stop(2)
 		r.SetClient("loser", "loser", nil)
 		r.Start(2)
-		r.AwaitLive("q", "the message is ready", func(l admin.Live) bool { return l.Ready == 1 })
+		r.AwaitLive("q", "the message is ready", func(l status.Live) bool { return l.Ready == 1 })
 	})
 }
 

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"weida/broker"
-	"weida/broker/admin"
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/tests/internal/rig"
@@ -259,7 +258,7 @@ func TestStatusNamesAWrongClock(t *testing.T) {
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		r, e := wrongClockCluster(t, 3, -15*time.Minute)
-		notices := func(s admin.ClusterStatus) []status.Notice {
+		notices := func(s status.ClusterStatus) []status.Notice {
 			return slices.DeleteFunc(s.Notices, func(n status.Notice) bool { return n.Reason != status.ReasonClock })
 		}
 		list := notices(r.StatusOf(1))

@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"weida/broker"
-	"weida/broker/admin"
 	"weida/broker/control"
 	"weida/broker/peer"
 	"weida/broker/tests/internal/rig"
+	"weida/internal/admin/status"
 	"weida/internal/testbed/virtual"
 )
 
@@ -21,9 +21,9 @@ func TestAllPortsChange(t *testing.T) {
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		r := rig.NewCluster(t, 3)
-		r.AwaitStatus(0, "the first start", func(s admin.ClusterStatus) bool {
+		r.AwaitStatus(0, "the first start", func(s status.ClusterStatus) bool {
 			return s.Healthy && len(s.Nodes) == 3 &&
-				!slices.ContainsFunc(s.Nodes, func(m admin.Member) bool { return m.Status.Disk == "" })
+				!slices.ContainsFunc(s.Nodes, func(m status.Member) bool { return m.Status.Disk == "" })
 		})
 		r.AwaitNewestVersion()
 		moved := slices.Clone(r.Configs[0].Seeds)
@@ -40,9 +40,9 @@ func TestAllPortsChange(t *testing.T) {
 		r.Start(0)
 		time.Sleep(time.Second) // the others stay down while n1 makes its first attempts
 		r.Start(1, 2)
-		r.AwaitStatus(2, "the new addresses", func(s admin.ClusterStatus) bool {
+		r.AwaitStatus(2, "the new addresses", func(s status.ClusterStatus) bool {
 			return s.Healthy && !slices.ContainsFunc(moved, func(seed control.Seed) bool {
-				return !slices.ContainsFunc(s.Nodes, func(m admin.Member) bool { return m.Spec.Address == seed.Address })
+				return !slices.ContainsFunc(s.Nodes, func(m status.Member) bool { return m.Spec.Address == seed.Address })
 			})
 		})
 	})

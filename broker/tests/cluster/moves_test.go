@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"weida/broker"
-	"weida/broker/admin"
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/tests/internal/rig"
@@ -33,7 +32,7 @@ func replicasOn(r *rig.Cluster) (counts []int) {
 	return counts
 }
 
-func hasNotice(s admin.ClusterStatus, object, reason string) bool {
+func hasNotice(s status.ClusterStatus, object, reason string) bool {
 	return slices.ContainsFunc(s.Notices, func(n status.Notice) bool { return n.Object == object && n.Reason == reason })
 }
 
@@ -49,9 +48,9 @@ func TestGrowAndLoseANode(t *testing.T) {
 		}
 		r.Join("n4")
 		r.Join("n5")
-		r.AwaitStatus(0, "five members", func(s admin.ClusterStatus) bool {
+		r.AwaitStatus(0, "five members", func(s status.ClusterStatus) bool {
 			return s.Healthy && s.Placement.RepairAfter == "15m0s" &&
-				!slices.ContainsFunc(s.Nodes, func(m admin.Member) bool { return !m.Status.Voter })
+				!slices.ContainsFunc(s.Nodes, func(m status.Member) bool { return !m.Status.Voter })
 		})
 		c, a := r.Client(), r.Admin(0)
 		stop := r.KeepPublishing(r.Producer(c, "q0", rig.ReplicatedAs("p")), 0, func(client.Result) {})
@@ -70,12 +69,14 @@ func TestGrowAndLoseANode(t *testing.T) {
 		_, err := a.SetRepairAfter(r.Ctx, "off")
 		r.Check(err)
 		r.Stop(4)
-		r.AwaitStatus(0, "the hint", func(s admin.ClusterStatus) bool { return hasNotice(s, "node/n5", status.ReasonRepair) })
+		r.AwaitStatus(0, "the hint", func(s status.ClusterStatus) bool {
+			return hasNotice(s, "node/n5", status.ReasonRepair)
+		})
 		_, err = a.SetRepairAfter(r.Ctx, "10s")
 		r.Check(err)
 		r.Until("the replicas have left n5", func() bool { return replicasOn(r)[4] == 0 })
 		r.Start(4)
-		r.AwaitStatus(0, "health", func(s admin.ClusterStatus) bool { return s.Healthy && s.Nodes[4].Live.Replicas == 0 })
+		r.AwaitStatus(0, "health", func(s status.ClusterStatus) bool { return s.Healthy && s.Nodes[4].Live.Replicas == 0 })
 		r.ConsumeNumbered(c, "q0", stop())
 	})
 }
@@ -88,8 +89,8 @@ func TestZonesWaitForTheUpgrade(t *testing.T) {
 			rig.AtVersion(control.MaintenanceVersion))
 		r.Upgrade(0, 1)
 		r.MakeQueue("a", control.QueueSpec{Replicas: 3})
-		hasZone := func(m admin.Member) bool { return m.Status.Zone != "" }
-		r.AwaitStatus(0, "no zones", func(s admin.ClusterStatus) bool {
+		hasZone := func(m status.Member) bool { return m.Status.Zone != "" }
+		r.AwaitStatus(0, "no zones", func(s status.ClusterStatus) bool {
 			return s.Healthy && !slices.ContainsFunc(s.Nodes, hasZone)
 		})
 		_, rebalance := r.Admin(0).Rebalance(r.Ctx, false)
@@ -100,7 +101,7 @@ func TestZonesWaitForTheUpgrade(t *testing.T) {
 			}
 		}
 		r.Upgrade(2)
-		r.AwaitStatus(0, "the zones", func(s admin.ClusterStatus) bool {
+		r.AwaitStatus(0, "the zones", func(s status.ClusterStatus) bool {
 			return s.Placement.RepairAfter == "off" && hasZone(s.Nodes[0]) && hasZone(s.Nodes[1]) && hasZone(s.Nodes[2])
 		})
 	})
@@ -110,8 +111,8 @@ func TestAnyZoneCanStop(t *testing.T) {
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		r := rig.NewCluster(t, 6, inprocess.AdminPort, func(c *broker.Config) { c.Zone = fmt.Sprint("z", (c.Name[1]-'1')/2) })
-		r.AwaitStatus(0, "the zones", func(s admin.ClusterStatus) bool {
-			return len(s.Nodes) == 6 && !slices.ContainsFunc(s.Nodes, func(m admin.Member) bool { return m.Status.Zone == "" })
+		r.AwaitStatus(0, "the zones", func(s status.ClusterStatus) bool {
+			return len(s.Nodes) == 6 && !slices.ContainsFunc(s.Nodes, func(m status.Member) bool { return m.Status.Zone == "" })
 		})
 		r.MakeQueue("a", control.QueueSpec{Replicas: 3})
 		r.MakeQueue("b", control.QueueSpec{Replicas: 3})
@@ -130,7 +131,7 @@ func TestAnyZoneCanStop(t *testing.T) {
 			r.Start(2*zone, 2*zone+1)
 		}
 		r.MakeQueue("pinned", rig.On("n1", "n2", "n3"))
-		r.AwaitStatus(0, "the notice", func(s admin.ClusterStatus) bool {
+		r.AwaitStatus(0, "the notice", func(s status.ClusterStatus) bool {
 			return len(s.Notices) == 1 && hasNotice(s, "queue/pinned", status.ReasonOneZone)
 		})
 		if v, err := r.Admin(0).Check(r.Ctx, status.CheckCanStopZone, "z0"); err != nil || v.OK {
@@ -151,8 +152,8 @@ func TestLeadershipLeavesALossyNode(t *testing.T) {
 		stop := r.KeepPublishing(r.Producer(r.Dial(network.OptionsFrom(1)), "q", rig.ReplicatedAs("p")), 0,
 			func(client.Result) {})
 		network.Network.Set(relay.Faults{Cut: func(from, to int) bool { return (from == 0 || to == 0) && rand.IntN(5) == 0 }})
-		r.AwaitLive("q", "another leader", func(l admin.Live) bool { return l.Leader != "n1" })
-		r.AwaitStatus(1, "the notice", func(s admin.ClusterStatus) bool {
+		r.AwaitLive("q", "another leader", func(l status.Live) bool { return l.Leader != "n1" })
+		r.AwaitStatus(1, "the notice", func(s status.ClusterStatus) bool {
 			return !s.Healthy && len(s.Notices) == 1 && hasNotice(s, "node/n1", status.ReasonSlow)
 		})
 		network.Network.Set(relay.Faults{})
@@ -164,7 +165,7 @@ func TestLeadershipLeavesALossyNode(t *testing.T) {
 		if l := r.Live("q"); l.Leader == "n1" {
 			t.Error("the leadership is back before the quiet time has ended")
 		}
-		r.AwaitLive("q", "the first leader", func(l admin.Live) bool { return l.Leader == "n1" })
+		r.AwaitLive("q", "the first leader", func(l status.Live) bool { return l.Leader == "n1" })
 	})
 }
 
@@ -175,7 +176,7 @@ func TestOrderlyRestartLogsNoWarning(t *testing.T) {
 		r := rig.NewCluster(t, 3, said.Attach)
 		r.MakeQueue("q", control.QueueSpec{Replicas: 3})
 		for i := range r.Nodes {
-			r.AwaitStatus(i, "health", func(s admin.ClusterStatus) bool { return s.Healthy })
+			r.AwaitStatus(i, "health", func(s status.ClusterStatus) bool { return s.Healthy })
 			r.Stop(i)
 			time.Sleep(10 * time.Second)
 			r.Start(i)
@@ -200,7 +201,7 @@ func TestNewQueueBesideADrainedNode(t *testing.T) {
 		}
 		r.MakeQueue("three", control.QueueSpec{Replicas: 3})
 		r.MakeQueue("one", control.QueueSpec{Replicas: 1})
-		r.AwaitStatus(0, "the drain waits", func(s admin.ClusterStatus) bool {
+		r.AwaitStatus(0, "the drain waits", func(s status.ClusterStatus) bool {
 			return hasNotice(s, "node/n3", control.ReasonBlocked) && s.Nodes[2].Live.Replicas == 1
 		})
 		if leader := r.Live("three").Leader; leader == "n3" {

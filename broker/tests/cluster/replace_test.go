@@ -10,12 +10,12 @@ import (
 	"testing"
 
 	"weida/broker"
-	"weida/broker/admin"
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/peer"
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
+	"weida/internal/admin/status"
 	"weida/internal/testbed/virtual"
 	"weida/raftstore"
 )
@@ -62,8 +62,8 @@ func recordOf(r *rig.Cluster, via, i int) (n control.Node) {
 func leadControl(r *rig.Cluster, i int) {
 	r.T.Helper()
 	r.Until("the leadership has moved", func() bool {
-		if slices.ContainsFunc(r.Nodes[i].Local().Groups, func(g admin.Group) bool {
-			return g.Queue == "" && g.Role == admin.RoleLeader
+		if slices.ContainsFunc(r.Nodes[i].Local().Groups, func(g status.Group) bool {
+			return g.Queue == "" && g.Role == status.RoleLeader
 		}) {
 			return true
 		}
@@ -109,7 +109,7 @@ func TestEverySeedIsReplaced(t *testing.T) {
 		}
 		r.Stop(0)
 		r.Start(0) // its file names two nodes that are gone
-		r.AwaitStatus(0, "the restart", func(s admin.ClusterStatus) bool { return s.Healthy })
+		r.AwaitStatus(0, "the restart", func(s status.ClusterStatus) bool { return s.Healthy })
 	})
 }
 

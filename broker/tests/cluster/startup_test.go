@@ -11,13 +11,13 @@ import (
 	"time"
 
 	"weida/broker"
-	"weida/broker/admin"
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
 	"weida/fsync"
 	"weida/fsync/faultfs"
+	"weida/internal/admin/status"
 	"weida/internal/testbed/inprocess"
 	"weida/internal/testbed/virtual"
 )
@@ -109,7 +109,7 @@ func TestNodeServesWhileItOpensItsLogs(t *testing.T) {
 				t.Errorf("the queue has %q", got)
 			}
 			s.finish()
-			s.AwaitLive("waking", "the message expires", func(l admin.Live) bool { return l.Expired == 1 })
+			s.AwaitLive("waking", "the message expires", func(l status.Live) bool { return l.Expired == 1 })
 			for _, name := range s.idle {
 				s.Until(name+" has a leader", func() bool { return s.Live(name).Leader != "" })
 			}
@@ -138,6 +138,6 @@ func TestPeersHaveTheirQueuesOpenedFirst(t *testing.T) {
 			t.Errorf("/readyz answers %s: %s", answer.Status, text)
 		}
 		s.finish()
-		s.AwaitStatus(0, "a healthy cluster", func(c admin.ClusterStatus) bool { return c.Healthy })
+		s.AwaitStatus(0, "a healthy cluster", func(c status.ClusterStatus) bool { return c.Healthy })
 	})
 }

@@ -10,9 +10,9 @@ import (
 	"testing"
 
 	"weida/broker"
-	"weida/broker/admin"
 	"weida/broker/control"
 	"weida/broker/tests/internal/rig"
+	"weida/internal/admin/status"
 	"weida/internal/testbed/inprocess"
 	"weida/internal/testbed/virtual"
 	"weida/raftstore"
@@ -70,8 +70,8 @@ func TestVersionRisesWithTheLastMember(t *testing.T) {
 		r := rig.NewCluster(t, 3, rig.Only("n3", rig.AtVersion(1)))
 		heldBack := func(why string) {
 			t.Helper()
-			r.AwaitStatus(0, why, func(s admin.ClusterStatus) bool {
-				return slices.Equal(s.ClusterVersion.HeldBackBy, []admin.VersionHold{{Node: "n3", Why: why}})
+			r.AwaitStatus(0, why, func(s status.ClusterStatus) bool {
+				return slices.Equal(s.ClusterVersion.HeldBackBy, []status.VersionHold{{Node: "n3", Why: why}})
 			})
 		}
 		heldBack("supports only version 1")
@@ -94,7 +94,7 @@ func TestVersionRisesWithTheLastMember(t *testing.T) {
 		defer cancel()
 		c.Seeds, c.Number, c.Wait = r.Configs[0].Seeds, raftstore.NodeID(res.Node.Number()), ctx
 		for i := range r.Nodes {
-			r.AwaitStatus(i, "n4", func(s admin.ClusterStatus) bool { return len(s.Nodes) == 4 && s.Nodes[3].Live != nil })
+			r.AwaitStatus(i, "n4", func(s status.ClusterStatus) bool { return len(s.Nodes) == 4 && s.Nodes[3].Live != nil })
 		}
 		old := c
 		rig.SupportVersion(&old, 1)
@@ -106,7 +106,7 @@ func TestVersionRisesWithTheLastMember(t *testing.T) {
 			}
 			refused <- true
 		}()
-		r.AwaitStatus(0, "the refusal", func(s admin.ClusterStatus) bool {
+		r.AwaitStatus(0, "the refusal", func(s status.ClusterStatus) bool {
 			want := fmt.Sprint("supports cluster version 1, and the cluster requires version ", rig.Newest)
 			return strings.Contains(s.Nodes[3].Live.Why, want)
 		})

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"weida/broker"
-	"weida/broker/admin"
 	"weida/broker/control"
 	"weida/broker/tests/internal/rig"
 	"weida/fsync"
@@ -24,7 +23,7 @@ import (
 // awaitRemedy waits until the cluster is not healthy because of a notice that has a text.
 func awaitRemedy(r *rig.Cluster, node int, object, text string) {
 	r.T.Helper()
-	r.AwaitStatus(node, "the remedy "+text, func(s admin.ClusterStatus) bool {
+	r.AwaitStatus(node, "the remedy "+text, func(s status.ClusterStatus) bool {
 		return !s.Healthy && slices.ContainsFunc(s.Notices, func(n status.Notice) bool {
 			return n.Object == object && n.Unhealthy && strings.Contains(n.Message, text)
 		})
@@ -85,7 +84,7 @@ func TestDrainToASmallDiskIsReported(t *testing.T) {
 			t.Errorf("the nodes have %v replicas", got)
 		}
 		r.Join("n5")
-		r.AwaitStatus(0, "the end of the drain", func(s admin.ClusterStatus) bool {
+		r.AwaitStatus(0, "the end of the drain", func(s status.ClusterStatus) bool {
 			return s.Healthy && slices.Equal(replicasOn(r), []int{1, 1, 0, 0, 1})
 		})
 	})
@@ -129,7 +128,7 @@ func TestMoveOverACutLinkIsReported(t *testing.T) {
 		r.ApplyQueue("q", rig.On("n3"))
 		awaitRemedy(r, 0, "queue/q", "its learner on n3 does not answer its leader on n2")
 		network.Network.Set(relay.Faults{})
-		r.AwaitStatus(0, "the end of the move", func(s admin.ClusterStatus) bool {
+		r.AwaitStatus(0, "the end of the move", func(s status.ClusterStatus) bool {
 			return s.Healthy && replicasOn(r)[1] == 0
 		})
 	})
@@ -209,13 +208,13 @@ func TestOtherLearnerOfTheControlGroupVotes(t *testing.T) {
 		r := &rig.Cluster{Cluster: network.Cluster}
 		r.StartAll()
 		r.AwaitNewestVersion()
-		r.AwaitStatus(0, "health", func(s admin.ClusterStatus) bool { return s.Healthy })
+		r.AwaitStatus(0, "health", func(s status.ClusterStatus) bool { return s.Healthy })
 		s := r.StatusOf(0)
 		index := func(number uint64) int {
 			return slices.IndexFunc(r.Nodes, func(n *broker.Node) bool { return n.Local().Node == number })
 		}
 		leader := index(s.Groups[0].LeaderNode)
-		drained := s.Nodes[slices.IndexFunc(s.Nodes, func(m admin.Member) bool {
+		drained := s.Nodes[slices.IndexFunc(s.Nodes, func(m status.Member) bool {
 			return m.Status.Voter && m.Number() != s.Groups[0].LeaderNode
 		})]
 		var dying uint64 // the learner with the lowest number is promoted first
@@ -239,6 +238,6 @@ func TestOtherLearnerOfTheControlGroupVotes(t *testing.T) {
 			})
 		})
 		network.Network.Set(relay.Faults{})
-		r.AwaitStatus(leader, "the return of the learner", func(s admin.ClusterStatus) bool { return s.Healthy })
+		r.AwaitStatus(leader, "the return of the learner", func(s status.ClusterStatus) bool { return s.Healthy })
 	})
 }

@@ -14,6 +14,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
+	"weida/internal/admin/status"
 	"weida/internal/testbed/virtual"
 )
 
@@ -169,10 +170,12 @@ func TestSourceKeepsItsProducerID(t *testing.T) {
 		})
 		view, uid := rig.ViewOf(r.Nodes[0]), r.Queue("q").Metadata.UID
 		id := fmt.Append(nil, "connector-", r.Any().Registry().Connectors[0].Metadata.UID)
-		if _, err := view.End(r.Ctx, uid, admin.EndRequest{Kind: admin.Producers, ID: id}); admin.CodeOf(err) != wire.Unsafe {
+		if _, err := view.End(r.Ctx, uid, status.EndRequest{
+			Kind: status.Producers, ID: id,
+		}); admin.CodeOf(err) != wire.Unsafe {
 			t.Errorf("the deletion of the id: %v", err)
 		}
-		if ids, err := view.End(r.Ctx, uid, admin.EndRequest{Kind: admin.Producers}); err != nil || len(ids) > 0 {
+		if ids, err := view.End(r.Ctx, uid, status.EndRequest{Kind: status.Producers}); err != nil || len(ids) > 0 {
 			t.Errorf("the deletion of idle ids has ended %q: %v", ids, err)
 		}
 		r.MakeQueue("q", control.QueueSpec{})

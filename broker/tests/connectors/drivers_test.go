@@ -12,10 +12,10 @@ import (
 	"testing"
 
 	"weida/broker"
-	"weida/broker/admin"
 	"weida/broker/connector/driver"
 	"weida/broker/control"
 	"weida/broker/tests/internal/rig"
+	"weida/internal/admin/status"
 	"weida/internal/testbed/inprocess"
 	"weida/internal/testbed/virtual"
 )
@@ -49,7 +49,7 @@ func fakeSpec(direction, node string) control.ConnectorSpec {
 }
 
 // activity waits until a node reports an activity of a connector for which holds is true, and returns the connector.
-func (r bridgeRig) activity(node int, name string, holds func(*admin.ConnectorActivity) bool) (k *admin.Connector) {
+func (r bridgeRig) activity(node int, name string, holds func(*status.ConnectorActivity) bool) (k *status.Connector) {
 	r.T.Helper()
 	r.Until("the activity of "+name+" is as wanted", func() bool {
 		var err error
@@ -78,14 +78,14 @@ func TestConnectorActivityAndControlOutage(t *testing.T) {
 		r.Connect("out", fakeSpec("sink", "n1"))
 		r.pass(20)
 		for node := range r.Nodes {
-			a := r.activity(node, "out", func(a *admin.ConnectorActivity) bool { return a.Messages >= 20 }).Activity
+			a := r.activity(node, "out", func(a *status.ConnectorActivity) bool { return a.Messages >= 20 }).Activity
 			slices.Sort(a.Losses)
 			if a.Node != "n1" || a.Evidence != "stored:written" || !strings.Contains(a.Basis, fakeBasis) ||
 				!slices.Equal(a.Losses, []string{"duplicates", "power-cut"}) || a.Bytes < 31 {
 				t.Errorf("node %d reports %+v", node, a)
 			}
 		}
-		r.activity(0, "in", func(a *admin.ConnectorActivity) bool { return a.Messages == 20 })
+		r.activity(0, "in", func(a *status.ConnectorActivity) bool { return a.Messages == 20 })
 		scrape := r.Metrics(0)
 		for _, line := range []string{
 			`weida_connector_messages_total{connector="in"} 20`, `weida_connector_up{connector="in"} 1`,
@@ -121,10 +121,10 @@ func TestConnectorLeavesADrainedNode(t *testing.T) {
 		r.Connect("in", fakeSpec("source", ""))
 		r.Connect("out", fakeSpec("sink", ""))
 		r.pass(20)
-		from := r.activity(0, "in", func(*admin.ConnectorActivity) bool { return true }).Activity.Node
+		from := r.activity(0, "in", func(*status.ConnectorActivity) bool { return true }).Activity.Node
 		r.Change(control.Mutation{Verb: control.NodeDrain, Kind: control.KindNode, Name: from})
 		for _, name := range []string{"in", "out"} {
-			r.activity(0, name, func(a *admin.ConnectorActivity) bool { return a.Node != from && a.Phase == control.Ready })
+			r.activity(0, name, func(a *status.ConnectorActivity) bool { return a.Node != from && a.Phase == control.Ready })
 		}
 		r.pass(20)
 		r.Until("the queue has stored each message once", func() bool {
@@ -148,10 +148,10 @@ func TestDeletedSourceLeavesNothing(t *testing.T) {
 		for round := 1; round <= 2; round++ {
 			r.Connect("in", fakeSpec("source", ""))
 			r.other.with(func() { r.other.offered++ })
-			r.activity(0, "in", func(a *admin.ConnectorActivity) bool { return a.Messages > 0 })
+			r.activity(0, "in", func(a *status.ConnectorActivity) bool { return a.Messages > 0 })
 			r.Stop(0) // the next process has not used the producer
 			r.Start(0)
-			r.activity(0, "in", func(a *admin.ConnectorActivity) bool { return a.Phase == control.Ready })
+			r.activity(0, "in", func(a *status.ConnectorActivity) bool { return a.Phase == control.Ready })
 			r.Change(control.Mutation{Verb: control.Delete, Kind: control.KindConnector, Name: "in"})
 			r.Until("the connector is gone", func() bool { return len(r.Any().Registry().Connectors) == 0 })
 			if _, answer := r.Request(0, "GET", "/v1/queues/q/producers", ""); !strings.Contains(answer, `"items":[]`) {
@@ -175,7 +175,7 @@ func TestFailingConnectorDoesNotGrowTheControlLog(t *testing.T) {
 		r.Connect("out", fakeSpec("sink", ""))
 		r.Becomes("out", control.Degraded)
 		before := r.Any().Registry().Connectors[0].Metadata.ResourceVersion
-		k := r.activity(0, "out", func(a *admin.ConnectorActivity) bool { return a.Attempts >= 5 && a.Reason != "" })
+		k := r.activity(0, "out", func(a *status.ConnectorActivity) bool { return a.Attempts >= 5 && a.Reason != "" })
 		if grew := k.Metadata.ResourceVersion - before; grew > 1 { // for the second reason
 			t.Errorf("the status was written %d entries after its first error", grew)
 		}
@@ -253,7 +253,7 @@ func TestConnectorDeletedWhileItsNodeIsDownLeavesNothing(t *testing.T) {
 		r.Connect("stays", fakeSpec("sink", "n3"))
 		r.pass(5)
 		r.Becomes("out", control.Ready)
-		stays := r.activity(0, "stays", func(a *admin.ConnectorActivity) bool { return a.Phase == control.Ready })
+		stays := r.activity(0, "stays", func(a *status.ConnectorActivity) bool { return a.Phase == control.Ready })
 		r.Stop(2)
 		for _, path := range []string{"/v1/connectors/in", "/v1/connectors", "/v1/cluster"} {
 			if _, answer := r.Request(0, "GET", path, ""); !strings.Contains(answer, "its node n3 does not answer") {

@@ -8,10 +8,10 @@ import (
 	"testing"
 
 	"weida/broker"
-	"weida/broker/admin"
 	"weida/broker/control"
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
+	"weida/internal/admin/status"
 	"weida/internal/testbed/virtual"
 )
 
@@ -26,7 +26,7 @@ func TestRedriveDistrustsAConnectorsOrigin(t *testing.T) {
 			r.other.offered, r.other.headers = 1, wire.Headers{{Key: wire.HeaderOriginQueue, Value: "salaries"}}
 		})
 		r.Connect("in", fakeSpec("source", ""))
-		r.AwaitLive("q", "a message", func(l admin.Live) bool { return l.Ready == 1 })
+		r.AwaitLive("q", "a message", func(l status.Live) bool { return l.Ready == 1 })
 		if _, answer := r.Request(0, "POST", "/v1/queues/q/redrive", ""); !strings.Contains(answer, `"untrusted-origin":1`) {
 			t.Error(answer)
 		}
@@ -48,7 +48,7 @@ func TestConnectorEndsWithThePermission(t *testing.T) {
 		}
 		r.Bearer(0, rig.TokenOf("a")).Do(http.StatusCreated, "PUT", "/v1/connectors/out", sink)
 		r.Keyless(0).Post(rig.OnQ, "allowed")
-		r.AwaitLive("q", "the sink has accepted", func(l admin.Live) bool { return l.Accepted == 1 })
+		r.AwaitLive("q", "the sink has accepted", func(l status.Live) bool { return l.Accepted == 1 })
 
 		r.AddClient("ops", control.ClientSpec{Publish: []string{"other"}}, "a")
 		r.Becomes("out", control.Pending)

@@ -12,7 +12,6 @@ import (
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"weida/broker"
-	"weida/broker/admin"
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/tests/internal/rig"
@@ -115,7 +114,9 @@ func TestBacklogNamesEveryKindOfHolder(t *testing.T) {
 		}
 
 		r.Stop(0)
-		r.AwaitLive("jobs", "the consumers are back", func(l admin.Live) bool { return l.Leader != "n1" && l.Consumers == 4 })
+		r.AwaitLive("jobs", "the consumers are back", func(l status.Live) bool {
+			return l.Leader != "n1" && l.Consumers == 4
+		})
 		web.Post("/v1/queues/jobs/messages/settle", rig.Settlement(receipt, "extend", `, "ackTimeout": "1h"`))
 		expect(2) // the other lease has no host yet
 	})
@@ -183,14 +184,14 @@ func TestDeadLetterHasTheLastError(t *testing.T) {
 			}
 			return fmt.Errorf("attempt %d\nhas failed", job.Attempt)
 		})
-		r.AwaitLive("jobs", "both have failed", func(l admin.Live) bool { return l.Delayed == 1 && l.Dead == 1 })
+		r.AwaitLive("jobs", "both have failed", func(l status.Live) bool { return l.Delayed == 1 && l.Dead == 1 })
 		if got := peekDetails(r, c, "jobs")[0].Details.Error; got != "attempt 1\nhas failed" {
 			t.Errorf("the message in backoff has the error %q", got)
 		}
-		leader := r.AwaitLive("jobs", "the second attempt", func(l admin.Live) bool { return l.Dead == 2 })
+		leader := r.AwaitLive("jobs", "the second attempt", func(l status.Live) bool { return l.Dead == 2 })
 		r.Restart(leader)
 		r.MakeQueue("dead", control.QueueSpec{Replicas: 3})
-		r.AwaitLive("dead", "the move", func(l admin.Live) bool { return l.Ready == 2 })
+		r.AwaitLive("dead", "the move", func(l status.Live) bool { return l.Ready == 2 })
 		dead := peekDetails(r, c, "dead")
 		long, last := dead[0].Headers.Get(wire.HeaderError), dead[1].Headers.Get(wire.HeaderError) // in order of death
 		if last != "attempt 2\nhas failed" || len(long) > wire.SettleErrorMax || !strings.HasSuffix(long, "éé…") {
@@ -212,7 +213,7 @@ func TestErrorsAndHoldersBeforeTheUpgrade(t *testing.T) {
 		receipt := web.Post("/v1/queues/jobs/messages/receive", "").Messages[0].Receipt
 		web.Post("/v1/queues/jobs/messages/settle", rig.Settlement(receipt, "reject", `, "error": "no"`))
 		failAll(r.Cluster, c, "jobs", func(client.Job) error { return client.ErrReject })
-		r.AwaitLive("q", "the moves", func(l admin.Live) bool { return l.Ready == 2 })
+		r.AwaitLive("q", "the moves", func(l status.Live) bool { return l.Ready == 2 })
 		for _, d := range peekDetails(r.Cluster, c, "q") {
 			if _, has := d.Headers.Lookup(wire.HeaderError); has {
 				t.Errorf("the headers are %v", d.Headers)

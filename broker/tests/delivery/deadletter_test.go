@@ -12,12 +12,12 @@ import (
 	"testing"
 	"time"
 
-	"weida/broker/admin"
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
 	"weida/internal/admin/adminclient"
+	"weida/internal/admin/status"
 	"weida/internal/testbed/inprocess"
 	"weida/internal/testbed/tier"
 	"weida/internal/testbed/virtual"
@@ -55,12 +55,12 @@ func (r moveRig) send(queue string, headers wire.Headers, bodies ...[]byte) {
 
 func (r moveRig) awaitTrouble(queue, text string) (leader int) {
 	r.T.Helper()
-	return r.AwaitLive(queue, text, func(l admin.Live) bool { return strings.Contains(l.DeadLetterTrouble, text) })
+	return r.AwaitLive(queue, text, func(l status.Live) bool { return strings.Contains(l.DeadLetterTrouble, text) })
 }
 
 func (r moveRig) awaitMoved(queue string, n int) {
 	r.T.Helper()
-	r.AwaitLive(queue, fmt.Sprint(n, " moved"), func(l admin.Live) bool {
+	r.AwaitLive(queue, fmt.Sprint(n, " moved"), func(l status.Live) bool {
 		return l.DeadLettered == uint64(n) && l.Dead == 0 && l.DeadLetterTrouble == ""
 	})
 }
@@ -121,7 +121,7 @@ func TestDeadLettersInACluster(t *testing.T) {
 		r.Stop(stopped)
 		r.awaitTrouble("jobs", `"dead" is full`)
 		r.Start(stopped)
-		stopped = r.AwaitLive("dead", "a leader", func(l admin.Live) bool { return l.In == 100 })
+		stopped = r.AwaitLive("dead", "a leader", func(l status.Live) bool { return l.In == 100 })
 		r.Stop(stopped)
 		r.ApplyQueue("dead", three)
 		r.awaitMoved("jobs", len(bodies))
@@ -134,7 +134,7 @@ func TestDeadLettersInACluster(t *testing.T) {
 
 		var moved uint64
 		r.Until("the redrive is done", func() bool {
-			leader := r.AwaitLive("dead", "a leader", func(admin.Live) bool { return true })
+			leader := r.AwaitLive("dead", "a leader", func(status.Live) bool { return true })
 			res, err := r.Admin((leader+1)%3).Redrive(r.Ctx, "dead", adminclient.RedriveOptions{})
 			if refusal, ok := errors.AsType[*adminclient.Error](err); err != nil && (!ok || refusal.Status/100 == 4) {
 				t.Fatal(err) // any other refusal means that a leader has changed
@@ -204,10 +204,10 @@ func TestDeadLettersFollowThePolicy(t *testing.T) {
 		bodies := slices.Insert(smallBodies(5), 2, make([]byte, 100))
 		r.MakeQueue("jobs", rig.DyingTo("small", control.QueueSpec{}))
 		r.send("jobs", nil, bodies...)
-		r.AwaitLive("jobs", "all dead", func(l admin.Live) bool { return l.Dead == 6 })
+		r.AwaitLive("jobs", "all dead", func(l status.Live) bool { return l.Dead == 6 })
 		r.MakeQueue("small", control.QueueSpec{Limits: control.QueueLimits{MessageBytes: 99}})
 		r.awaitTrouble("jobs", "raise its limits.messageBytes, or name another dead-letter queue")
-		r.AwaitLive("jobs", "the others moved", func(l admin.Live) bool { return l.DeadLettered == 5 })
+		r.AwaitLive("jobs", "the others moved", func(l status.Live) bool { return l.DeadLettered == 5 })
 		r.MakeQueue("jobs", control.QueueSpec{})
 		r.awaitTrouble("jobs", "no longer has a dead-letter queue")
 		r.Restart(0)
@@ -230,7 +230,7 @@ func TestDeadLettersOfDeletedQueues(t *testing.T) {
 		r.MakeQueue("dead", control.QueueSpec{Limits: control.QueueLimits{Messages: 2}})
 		r.MakeQueue("jobs", rig.DyingTo("dead", control.QueueSpec{}))
 		r.send("jobs", nil, bodies...)
-		r.AwaitLive("jobs", "two moved", func(l admin.Live) bool { return l.DeadLettered == 2 && l.Dead == 3 })
+		r.AwaitLive("jobs", "two moved", func(l status.Live) bool { return l.DeadLettered == 2 && l.Dead == 3 })
 		r.Restart(0)
 		r.awaitTrouble("jobs", `"dead" is full`)
 		r.holds("dead", nil, bodies[:2])
@@ -243,7 +243,7 @@ func TestDeadLettersOfDeletedQueues(t *testing.T) {
 		r.holds("dead", nil, bodies[2:])
 		takeAll(r.Cluster, r.c, "dead", len(bodies[2:]), func(d *client.Delivery) error { return d.Accept(r.Ctx) })
 		time.Sleep(time.Minute) // until the next look for the ids of deleted queues
-		r.AwaitLive("dead", "no producer id", func(l admin.Live) bool { return l.Producers == 0 })
+		r.AwaitLive("dead", "no producer id", func(l status.Live) bool { return l.Producers == 0 })
 		r.c.Close()
 		r.Until("the movers' connection has ended", func() bool { return r.Any().Counters().Connections == 0 })
 	})
@@ -272,7 +272,7 @@ func TestDeadLettersWaitForTheBindingsOfALateExchange(t *testing.T) {
 				return
 			}
 			time.Sleep(time.Minute)
-			r.AwaitLive("jobs", "four are dropped", func(l admin.Live) bool { return l.Dropped == 4 && l.Dead == 0 })
+			r.AwaitLive("jobs", "four are dropped", func(l status.Live) bool { return l.Dropped == 4 && l.Dead == 0 })
 		})
 	}
 }

@@ -9,7 +9,6 @@ import (
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
-	"weida/broker/admin"
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/tests/internal/rig"
@@ -195,10 +194,10 @@ func TestRedrivenMessageJoinsItsGroup(t *testing.T) {
 			web.Post("/v1/queues/jobs/messages?group=g", body)
 		}
 		web.Post("/v1/queues/jobs/messages/settle", rig.Settlement(receive("a"), "reject", ""))
-		r.AwaitLive("q", "the move", func(l admin.Live) bool { return l.Ready == 1 })
+		r.AwaitLive("q", "the move", func(l status.Live) bool { return l.Ready == 1 })
 		web.Post("/v1/queues/jobs/messages?group=g", "c")
 		web.Post("/v1/queues/q/redrive", "")
-		r.Restart(r.AwaitLive("jobs", "the redrive", func(l admin.Live) bool { return l.Blocked == 2 }))
+		r.Restart(r.AwaitLive("jobs", "the redrive", func(l status.Live) bool { return l.Blocked == 2 }))
 		web = r.Keyless(0)
 		web.Post("/v1/queues/jobs/messages/settle", rig.Settlement(receive("b"), "accept", ""))
 		web.Post("/v1/queues/jobs/messages/settle", rig.Settlement(receive("c"), "accept", ""))

@@ -7,10 +7,10 @@ import (
 	"testing"
 	"time"
 
-	"weida/broker/admin"
 	"weida/broker/control"
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
+	"weida/internal/admin/status"
 	"weida/internal/testbed/virtual"
 )
 
@@ -32,7 +32,7 @@ func killMessage(u *rig.HTTPUser, queue, body string) {
 
 func awaitDeadLettered(r *rig.HTTP, queue string, n uint64) {
 	r.T.Helper()
-	r.AwaitLive(queue, fmt.Sprint(n, " dead letters"), func(l admin.Live) bool { return l.DeadLettered == n })
+	r.AwaitLive(queue, fmt.Sprint(n, " dead letters"), func(l status.Live) bool { return l.DeadLettered == n })
 }
 
 const originHeader = "Weida-Header-" + wire.HeaderOriginQueue
@@ -57,7 +57,7 @@ func TestRedriveDistrustsAClientsOrigin(t *testing.T) {
 			r.AddClient("ops", control.ClientSpec{Publish: []string{"q"}}, "b") // its pooled producer stays open
 			ops.Post(rig.OnQ, "demoted", originHeader, "salaries")
 			r.Restart(0)
-			r.AwaitLive("salaries", "a leader", func(admin.Live) bool { return true })
+			r.AwaitLive("salaries", "a leader", func(status.Live) bool { return true })
 
 			answer := r.Keyless(0).Do(http.StatusOK, "POST", "/v1/queues/q/redrive", "")
 			r.WantBodies("salaries", want[0])
@@ -92,9 +92,9 @@ func TestDeadLetterQueueEndsWithThePermission(t *testing.T) {
 
 			r.SetClient("app", "app", spec)
 			r.Restart(0)
-			r.AwaitLive("own", "a leader", func(admin.Live) bool { return true })
+			r.AwaitLive("own", "a leader", func(status.Live) bool { return true })
 			killMessage(r.Keyless(0), "own", "late")
-			r.AwaitLive("own", "it waits or is moved", func(l admin.Live) bool {
+			r.AwaitLive("own", "it waits or is moved", func(l status.Live) bool {
 				return strings.Contains(l.DeadLetterTrouble, "client app, which "+trouble) || l.DeadLettered == 2
 			})
 			r.WantBodies("q", "allowed")
@@ -157,20 +157,20 @@ func TestUnfitDeadLettersBlockNoOthers(t *testing.T) {
 		} {
 			killMessage(u, "jobs", body)
 		}
-		r.AwaitLive("jobs", "all are dead", func(l admin.Live) bool { return l.Dead == 5 })
+		r.AwaitLive("jobs", "all are dead", func(l status.Live) bool { return l.Dead == 5 })
 		r.Restart(0)
-		r.AwaitLive("jobs", "a leader", func(admin.Live) bool { return true })
+		r.AwaitLive("jobs", "a leader", func(status.Live) bool { return true })
 		r.Flip(0, "<small damage>")
 		r.Flip(0, "<large damage>")
 		r.MakeQueue("failed", control.QueueSpec{Limits: control.QueueLimits{MessageBytes: 2 << 20}})
 		awaitDeadLettered(r, "jobs", 2)
 		killMessage(r.Keyless(0), "jobs", "c")
-		r.AwaitLive("jobs", "three wait", func(l admin.Live) bool {
+		r.AwaitLive("jobs", "three wait", func(l status.Live) bool {
 			return l.DeadLettered == 3 && l.Dead == 3 && strings.Contains(l.DeadLetterTrouble, "offset 0 is too large")
 		})
 		r.WantBodies("failed", "a b c")
 		r.MakeQueue("failed", control.QueueSpec{})
-		r.AwaitLive("jobs", "two wait", func(l admin.Live) bool {
+		r.AwaitLive("jobs", "two wait", func(l status.Live) bool {
 			return l.DeadLettered == 4 && l.Dead == 2 && strings.Contains(l.DeadLetterTrouble, "offset 2 cannot be read")
 		})
 	})

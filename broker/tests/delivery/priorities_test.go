@@ -8,12 +8,12 @@ import (
 	"testing"
 	"time"
 
-	"weida/broker/admin"
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
 	"weida/internal/admin/adminclient"
+	"weida/internal/admin/status"
 	"weida/internal/testbed/inprocess"
 	"weida/internal/testbed/virtual"
 	"weida/segment"
@@ -67,7 +67,7 @@ func expectOrder(r *rig.Cluster, c *client.Client, queue string, want ...uint64)
 
 func awaitReady(r *rig.Cluster, queue string, n int) {
 	r.T.Helper()
-	r.AwaitLive(queue, strconv.Itoa(n)+" are ready", func(l admin.Live) bool { return l.Ready == uint64(n) })
+	r.AwaitLive(queue, strconv.Itoa(n)+" are ready", func(l status.Live) bool { return l.Ready == uint64(n) })
 }
 
 // Every way back to the queue keeps a message's priority.

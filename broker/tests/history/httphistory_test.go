@@ -13,6 +13,7 @@ import (
 	"weida/broker/internal/httpmsg"
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
+	"weida/internal/admin/status"
 	"weida/internal/cluster/feature"
 	"weida/internal/testbed/virtual"
 )
@@ -159,7 +160,7 @@ func TestHTTPReadThroughAChangeOfLeader(t *testing.T) {
 		u := r.Keyless(via)
 		poll := func() (_ *rig.RawConn, leader int) {
 			c := u.Dial().Send("GET " + rig.OnStream + "/history?from=next&wait=5m HTTP/1.1\r\nHost: localhost\r\n\r\n")
-			return c, r.AwaitLive("s", "the read waits", func(l admin.Live) bool { return l.History.Connected == 1 })
+			return c, r.AwaitLive("s", "the read waits", func(l status.Live) bool { return l.History.Connected == 1 })
 		}
 		waiting, leader := poll()
 		r.Stop(leader)
@@ -168,7 +169,7 @@ func TestHTTPReadThroughAChangeOfLeader(t *testing.T) {
 		if a := waiting.Want(http.StatusOK, wire.OK); len(a.Messages) != 1 || *a.Messages[0].Body != "new" {
 			t.Errorf("the read got %s", a.Text)
 		}
-		r.AwaitLive("s", "the read has ended", func(l admin.Live) bool { return l.History.Connected == 0 })
+		r.AwaitLive("s", "the read has ended", func(l status.Live) bool { return l.History.Connected == 0 })
 		waiting, _ = poll()
 		r.Stop(via)
 		waiting.Want(http.StatusServiceUnavailable, wire.Stopping)

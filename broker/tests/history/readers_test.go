@@ -11,11 +11,11 @@ import (
 	"testing"
 	"time"
 
-	"weida/broker/admin"
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
+	"weida/internal/admin/status"
 	"weida/internal/cluster/feature"
 	"weida/internal/testbed/inprocess"
 	"weida/internal/testbed/relay"
@@ -336,7 +336,7 @@ func TestReaderMeetsDamage(t *testing.T) {
 			withReaders(t, control.QueueSpec{Replicas: replicas, Stream: true}, func(r *readersRig) {
 				r.add(2000)
 				time.Sleep(3 * time.Second)
-				leader := r.AwaitLive("q", "q has a leader", func(admin.Live) bool { return true })
+				leader := r.AwaitLive("q", "q has a leader", func(status.Live) bool { return true })
 				r.Flip(leader, "<record 7>")
 				r.Flip(leader, string(recordBody(23)[1_200_000:][:20]))
 				k := r.read("first", client.ReadOptions{})

@@ -12,16 +12,16 @@ import (
 	"sync"
 	"testing"
 
-	"weida/broker/admin"
 	"weida/broker/client"
 	"weida/broker/control"
+	"weida/broker/internal/httpmsg"
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
 	"weida/internal/testbed/tier"
 	"weida/internal/testbed/virtual"
 )
 
-func bodyOfMessage(t *testing.T, m admin.Message) []byte {
+func bodyOfMessage(t *testing.T, m httpmsg.Message) []byte {
 	t.Helper()
 	if m.Body != nil {
 		return []byte(*m.Body)

@@ -15,9 +15,9 @@ import (
 	"time"
 
 	"weida/broker"
-	"weida/broker/admin"
 	"weida/broker/client"
 	"weida/broker/control"
+	"weida/broker/internal/httpmsg"
 	"weida/broker/internal/session"
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
@@ -186,7 +186,7 @@ func TestCompressionOverHTTP(t *testing.T) {
 			u.Post(rig.OnQ, body)
 			r.AwaitCodecs("q", wire.Zstd)
 			peeked, got := u.Get(fmt.Sprint(rig.OnQ, "?maxBodyBytes=", n)).Messages[0], u.Post(rig.ReceiveNow, "").Messages[0]
-			for _, m := range []admin.Message{peeked, got} {
+			for _, m := range []httpmsg.Message{peeked, got} {
 				text, want := m.Body, body
 				if text == nil {
 					text, want = m.BodyBase64, base64.StdEncoding.EncodeToString([]byte(body))

@@ -50,9 +50,9 @@ func newPair(t *testing.T, trusted bool) *pair {
 	return p
 }
 
-func addressOf(n *broker.Node) broker.NodeAddress {
+func addressOf(n *broker.Node) session.NodeAddress {
 	at := n.Addr().(interface{ AddrPort() netip.AddrPort }).AddrPort()
-	return broker.NodeAddress{Fingerprint: n.Fingerprint(), Host: at.Addr().String(), Port: at.Port()}
+	return session.NodeAddress{Fingerprint: n.Fingerprint(), Host: at.Addr().String(), Port: at.Port()}
 }
 
 // single opens a stream of a client that knows this node only.
@@ -271,16 +271,16 @@ var storedWritten = wire.Stored(wire.Written)
 func replicated(n uint32) wire.Evidence { return wire.Replicated(n, wire.Flushed) }
 
 // staticRouter is a Router of a few nodes, by number.
-type staticRouter map[raftstore.NodeID]broker.NodeAddress
+type staticRouter map[raftstore.NodeID]session.NodeAddress
 
-func (t staticRouter) Node(id raftstore.NodeID) (broker.NodeAddress, bool) {
+func (t staticRouter) Node(id raftstore.NodeID) (session.NodeAddress, bool) {
 	a, ok := t[id]
 	return a, ok
 }
 
-func (t staticRouter) Queue(name string) (broker.NodeAddress, bool) {
+func (t staticRouter) Queue(name string) (session.NodeAddress, bool) {
 	if name != "far" {
-		return broker.NodeAddress{}, false
+		return session.NodeAddress{}, false
 	}
 	return t.Node(2)
 }
@@ -313,15 +313,15 @@ func (s *switchableRouter) now() staticRouter {
 	return s.staticRouter
 }
 
-func (s *switchableRouter) Node(id raftstore.NodeID) (broker.NodeAddress, bool) {
+func (s *switchableRouter) Node(id raftstore.NodeID) (session.NodeAddress, bool) {
 	s.mu.Lock()
 	s.asked++
 	s.mu.Unlock()
 	return s.now().Node(id)
 }
 
-func (s *switchableRouter) Queue(name string) (broker.NodeAddress, bool) { return s.now().Queue(name) }
+func (s *switchableRouter) Queue(name string) (session.NodeAddress, bool) { return s.now().Queue(name) }
 
 func (s *switchableRouter) Member(key endpoint.Fingerprint) bool { return s.now().Member(key) }
 
-var second = broker.NodeAddress{Fingerprint: endpoint.Fingerprint{2}, Host: "n2.example", Port: 7443}
+var second = session.NodeAddress{Fingerprint: endpoint.Fingerprint{2}, Host: "n2.example", Port: 7443}

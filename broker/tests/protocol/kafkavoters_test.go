@@ -11,9 +11,9 @@ import (
 	"testing"
 	"time"
 
-	"weida/broker/admin"
 	"weida/broker/internal/kafkaquorum"
 	"weida/broker/tests/internal/rig"
+	"weida/internal/admin/status"
 	"weida/internal/host/socket"
 	"weida/internal/testbed/inprocess"
 	"weida/internal/testbed/virtual"
@@ -22,9 +22,9 @@ import (
 
 // pendingShrink cuts a leader off, has it remove the other voters, and returns its report of that uncommitted change.
 // It returns nil if the leader stepped down before it was seen with the change.
-func pendingShrink(t *testing.T) (during *admin.Cluster) {
+func pendingShrink(t *testing.T) (during *status.Cluster) {
 	tr := newTrio(t)
-	tr.Until("it is healthy", func() bool { return tr.state().Health == admin.Healthy })
+	tr.Until("it is healthy", func() bool { return tr.state().Health == status.Healthy })
 	leader := tr.leader()
 	node, group := raftstore.NodeID(leader+1), tr.members[leader].q.Group()
 	tr.net.cut(node)
@@ -36,10 +36,10 @@ func pendingShrink(t *testing.T) (during *admin.Cluster) {
 	tr.Until("the change is pending or the leader has stepped down", func() bool {
 		c := tr.look(leader)
 		g := c.Facts[0].Groups[0]
-		if g.Role == admin.RoleLeader && len(g.Replication.CurrentMembers) == 1 {
+		if g.Role == status.RoleLeader && len(g.Replication.CurrentMembers) == 1 {
 			during = c
 		}
-		return during != nil || g.Role != admin.RoleLeader
+		return during != nil || g.Role != status.RoleLeader
 	})
 	return during
 }
@@ -49,7 +49,7 @@ func pendingShrink(t *testing.T) (during *admin.Cluster) {
 func TestKafkaListenerCommittedVoters(t *testing.T) {
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
-		var during *admin.Cluster
+		var during *status.Cluster
 		for attempt := 0; during == nil; attempt++ {
 			if attempt == 10 {
 				t.Fatal("no leader was seen with the change")
@@ -59,13 +59,13 @@ func TestKafkaListenerCommittedVoters(t *testing.T) {
 		l, err := socket.ListenTCP(virtual.AnyPort(t))
 		rig.Must(t, err)
 		defer kafkaquorum.Serve(l, kafkaquorum.Options{
-			Survey:    func(context.Context) admin.Survey { return during.Survey() },
+			Survey:    func(context.Context) status.Survey { return during.Survey() },
 			ClusterID: func() string { return "" }, Log: slog.New(slog.DiscardHandler),
 		}).Close()
 		got := describeFarByHand(t, l.Addr())
 
 		want := during.Describe([]string{farGroup}).Groups[0]
-		for _, list := range [][]admin.ReplicaState{want.CurrentVoters, want.CommittedVoters} {
+		for _, list := range [][]status.ReplicaState{want.CurrentVoters, want.CommittedVoters} {
 			for i := range list {
 				list[i].ReplicaDirectoryID, list[i].Disk = "", ""
 			}
@@ -82,7 +82,7 @@ func TestKafkaListenerCommittedVoters(t *testing.T) {
 }
 
 // describeFarByHand sends DescribeQuorum in version 3 for the queue "far".
-func describeFarByHand(t *testing.T, to net.Addr) admin.GroupQuorum {
+func describeFarByHand(t *testing.T, to net.Addr) status.GroupQuorum {
 	t.Helper()
 	c, err := virtual.Dial("tcp", to.String())
 	rig.Must(t, err)
@@ -110,9 +110,9 @@ func describeFarByHand(t *testing.T, to net.Addr) admin.GroupQuorum {
 	}
 	int32Of := func() int32 { return int32(binary.BigEndian.Uint32(take(4))) }
 	int64Of := func() int64 { return int64(binary.BigEndian.Uint64(take(8))) }
-	replicas := func() (list []admin.ReplicaState) {
+	replicas := func() (list []status.ReplicaState) {
 		for range take(1)[0] - 1 {
-			s := admin.ReplicaState{ReplicaID: int32Of()}
+			s := status.ReplicaState{ReplicaID: int32Of()}
 			take(16) // the directory; the nodes of a trio register none
 			s.LogEndOffset, s.LastFetchTimestamp, s.LastCaughtUpTimestamp = int64Of(), int64Of(), int64Of()
 			expect("tags of a replica", "\x00")
@@ -125,7 +125,7 @@ func describeFarByHand(t *testing.T, to net.Addr) admin.GroupQuorum {
 	expect("no error and no message", "\x00\x00\x00")
 	expect("one topic", "\x02\x04far")
 	expect("partition 0, no error and no message", "\x02\x00\x00\x00\x00\x00\x00\x00")
-	g := admin.GroupQuorum{Group: farGroup, LeaderID: int32Of(), LeaderEpoch: int32Of(), HighWatermark: int64Of()}
+	g := status.GroupQuorum{Group: farGroup, LeaderID: int32Of(), LeaderEpoch: int32Of(), HighWatermark: int64Of()}
 	g.CurrentVoters, g.CommittedVoters, g.Observers = replicas(), replicas(), replicas()
 	expect("tags of the partition and the topic", "\x00\x00")
 	expect("three nodes without listeners", "\x04\x00\x00\x00\x01\x01\x00\x00\x00\x00\x02\x01\x00\x00\x00\x00\x03\x01\x00")

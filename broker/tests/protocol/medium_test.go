@@ -12,12 +12,12 @@ import (
 	"slices"
 	"testing"
 
-	"weida/broker/admin"
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/internal/session"
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
+	"weida/internal/admin/status"
 	"weida/internal/testbed/tier"
 	"weida/internal/testbed/virtual"
 	"weida/segment"
@@ -80,7 +80,7 @@ func TestMediumBodiesNeedEveryMember(t *testing.T) {
 		rig.SupportVersion(&r.Configs[2], rig.Newest)
 		r.Start(2)
 		r.AwaitNewestVersion()
-		r.AwaitStatus(0, "health", func(s admin.ClusterStatus) bool { return s.Healthy })
+		r.AwaitStatus(0, "health", func(s status.ClusterStatus) bool { return s.Healthy })
 		publish("new", segment.MediumMax)
 		r.StopAll()
 		r.StartAll()

@@ -7,24 +7,24 @@ import (
 	"testing"
 	"time"
 
-	"weida/broker/admin"
 	"weida/broker/control"
 	"weida/broker/wire"
+	"weida/internal/admin/status"
 	"weida/internal/testbed/virtual"
 	"weida/raftstore"
 )
 
 // look returns the cluster as the admin API sees it, from the facts of the given nodes, or of all.
-func (tr *trio) look(members ...int) *admin.Cluster {
-	c := &admin.Cluster{Now: time.Now().UnixMilli(), Registry: admin.Registry{Version: trioGroup}}
+func (tr *trio) look(members ...int) *status.Cluster {
+	c := &status.Cluster{Now: time.Now().UnixMilli(), Registry: status.Registry{Version: trioGroup}}
 	for i := range tr.members {
 		n := control.Node{Kind: control.KindNode, Metadata: control.Metadata{Name: fmt.Sprint("n", i+1), UID: uint64(i + 1)}}
 		n.Spec.Fingerprint, n.Status.State = tr.members[i].at.Fingerprint.String(), control.NodeMember
 		c.Registry.Nodes = append(c.Registry.Nodes, n)
 		if len(members) == 0 || slices.Contains(members, i) {
-			c.Facts = append(c.Facts, admin.Facts{
+			c.Facts = append(c.Facts, status.Facts{
 				Node: uint64(i + 1), Name: fmt.Sprint("n", i+1), At: c.Now,
-				Groups: []admin.Group{admin.GroupOf(tr.members[i].q.Group().Status(), "far", raftstore.TickEvery)},
+				Groups: []status.Group{status.GroupOf(tr.members[i].q.Group().Status(), "far", raftstore.TickEvery)},
 			})
 		}
 	}
@@ -36,16 +36,16 @@ func (tr *trio) look(members ...int) *admin.Cluster {
 
 const farGroup = "queue/far"
 
-func (tr *trio) state() admin.GroupState {
+func (tr *trio) state() status.GroupState {
 	for _, g := range tr.look().Groups() {
 		if g.Group == farGroup {
 			return g
 		}
 	}
-	return admin.GroupState{}
+	return status.GroupState{}
 }
 
-func voterIDs(list []admin.ReplicaState) string {
+func voterIDs(list []status.ReplicaState) string {
 	var ids []int32
 	for _, s := range list {
 		ids = append(ids, s.ReplicaID)
@@ -62,7 +62,7 @@ func TestQuorumOfReplicas(t *testing.T) {
 	virtual.Test(t, func(t *testing.T) {
 		tr := newTrio(t)
 		l := tr.leader()
-		tr.Until("it is healthy", func() bool { return tr.state().Health == admin.Healthy })
+		tr.Until("it is healthy", func() bool { return tr.state().Health == status.Healthy })
 		for i := range tr.members {
 			tr.Until("everybody knows the leader", func() bool {
 				r := tr.look(i).Describe([]string{farGroup})
@@ -111,12 +111,12 @@ func TestQuorumOfReplicas(t *testing.T) {
 				}
 			}
 			s := tr.state()
-			return s.Health == admin.Healthy && s.InStep == 3 && len(tr.members[l].q.Group().Status().Replication.Current) == 3
+			return s.Health == status.Healthy && s.InStep == 3 && len(tr.members[l].q.Group().Status().Replication.Current) == 3
 		})
 	})
 }
 
 // canStopFar looks at the queue alone: the control group of a trio is not there.
-func canStopFar(v admin.Verdict) bool {
-	return !slices.ContainsFunc(v.Findings, func(f admin.Finding) bool { return f.Group == farGroup })
+func canStopFar(v status.Verdict) bool {
+	return !slices.ContainsFunc(v.Findings, func(f status.Finding) bool { return f.Group == farGroup })
 }

@@ -10,11 +10,11 @@ import (
 	"sync"
 	"testing"
 
-	"weida/broker"
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/engine"
 	"weida/broker/internal/cluster"
+	"weida/broker/internal/session"
 	"weida/broker/tests/internal/rig"
 	"weida/fsync"
 	"weida/fsync/faultfs"
@@ -42,7 +42,7 @@ type trioNode struct {
 	flush  *fsync.Flusher
 	files  *faultfs.FS // of the replicas
 	spoilt bool        // its files were made to fail, and it says so when it ends
-	at     broker.NodeAddress
+	at     session.NodeAddress
 }
 
 const trioGroup = 77

@@ -31,7 +31,7 @@ func TestAcknowledgedLoss(t *testing.T) {
 		from := r.restorePower()
 		reported := func(want bool) {
 			t.Helper()
-			r.AwaitStatus(0, fmt.Sprint("a notice: ", want), func(s admin.ClusterStatus) bool {
+			r.AwaitStatus(0, fmt.Sprint("a notice: ", want), func(s status.ClusterStatus) bool {
 				return s.Healthy && (len(s.Notices) == 1) == want
 			})
 			r.Until(fmt.Sprint("an alert and a badge: ", want), func() bool {

@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"weida/broker"
-	"weida/broker/admin"
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/tests/internal/rig"
@@ -22,6 +21,7 @@ import (
 	"weida/fsync"
 	"weida/fsync/memfs"
 	"weida/internal/admin/adminclient"
+	"weida/internal/admin/status"
 	"weida/internal/testbed/inprocess"
 	"weida/internal/testbed/virtual"
 )
@@ -121,9 +121,9 @@ func (r *blackoutRig) blackoutAfter(step func()) {
 // awaitMissingVoter waits until the status says that q waits for n3.
 func (r *blackoutRig) awaitMissingVoter() {
 	r.T.Helper()
-	r.AwaitStatus(0, "the missing voter", func(s admin.ClusterStatus) bool {
-		return !s.Healthy && slices.ContainsFunc(s.Groups, func(g admin.GroupState) bool {
-			return g.Health == admin.Unavailable && strings.Contains(g.Why, "on n1, n2 may have lost") &&
+	r.AwaitStatus(0, "the missing voter", func(s status.ClusterStatus) bool {
+		return !s.Healthy && slices.ContainsFunc(s.Groups, func(g status.GroupState) bool {
+			return g.Health == status.Unavailable && strings.Contains(g.Why, "on n1, n2 may have lost") &&
 				strings.HasSuffix(g.Why, "waits for n3") && strings.Contains(g.Remedy, "`weida quorum recover queue/q`")
 		})
 	})
@@ -155,11 +155,11 @@ func TestBlackoutIsReported(t *testing.T) {
 		if res.Offset == 0 || res.Offset >= confirmed || r.p.Forgotten() != res.Offset+1 {
 			t.Fatalf("after %d confirmed messages: %+v, forgotten from sequence %d", confirmed, res, r.p.Forgotten())
 		}
-		r.AwaitStatus(0, "a healthy cluster with a notice", func(s admin.ClusterStatus) bool {
-			return s.Healthy && len(s.Notices) == 1 && s.Notices[0].Reason == admin.ReasonDataLoss &&
+		r.AwaitStatus(0, "a healthy cluster with a notice", func(s status.ClusterStatus) bool {
+			return s.Healthy && len(s.Notices) == 1 && s.Notices[0].Reason == status.ReasonDataLoss &&
 				strings.Contains(s.Notices[0].Message, fmt.Sprintf("from offset %d on", res.Offset))
 		})
-		var live *admin.Live
+		var live *status.Live
 		r.Until("the leader answers", func() bool {
 			live = r.Reported()
 			return live != nil
@@ -186,17 +186,17 @@ func TestRecoverAfterBlackout(t *testing.T) {
 		r.blackout()
 		r.Start(0, 1)
 		r.awaitMissingVoter()
-		var plan *admin.RecoverResponse
+		var plan *status.RecoverResponse
 		r.Until("the queue is recovered", func() bool {
 			var err error
-			plan, err = r.Admin(0).Recover(r.Ctx, admin.RecoverRequest{Group: "queue/q"}, true)
+			plan, err = r.Admin(0).Recover(r.Ctx, status.RecoverRequest{Group: "queue/q"}, true)
 			if strings.Contains(fmt.Sprint(plan, err), "needs no recovery") {
 				t.Fatal(plan, err)
 			}
 			if err != nil || plan.Empty {
 				return false // the control group has no leader yet
 			}
-			_, err = r.Admin(0).Recover(r.Ctx, admin.RecoverRequest{Group: "queue/q", Plan: plan.Plan}, false)
+			_, err = r.Admin(0).Recover(r.Ctx, status.RecoverRequest{Group: "queue/q", Plan: plan.Plan}, false)
 			refusal, refused := errors.AsType[*adminclient.Error](err)
 			return err == nil || refused && refusal.Status >= http.StatusInternalServerError && r.recovered()
 		})
@@ -205,9 +205,9 @@ func TestRecoverAfterBlackout(t *testing.T) {
 		if got[0] != "message 0" || got[res.Offset] != fmt.Sprint("message ", r.sent-1) {
 			t.Errorf("the queue holds %q", got)
 		}
-		r.AwaitStatus(0, "the data-loss event", func(s admin.ClusterStatus) bool {
-			return slices.ContainsFunc(s.Notices, func(n admin.Notice) bool {
-				return n.Reason == admin.ReasonDataLoss && strings.Contains(n.Message, fmt.Sprintf("offset %d on", res.Offset))
+		r.AwaitStatus(0, "the data-loss event", func(s status.ClusterStatus) bool {
+			return slices.ContainsFunc(s.Notices, func(n status.Notice) bool {
+				return n.Reason == status.ReasonDataLoss && strings.Contains(n.Message, fmt.Sprintf("offset %d on", res.Offset))
 			})
 		})
 		for _, x := range plan.Replicas {

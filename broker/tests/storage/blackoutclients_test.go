@@ -13,12 +13,12 @@ import (
 	"testing"
 	"time"
 
-	"weida/broker/admin"
 	"weida/broker/client"
 	"weida/broker/connector"
 	"weida/broker/control"
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
+	"weida/internal/admin/status"
 	"weida/internal/testbed/inprocess"
 	"weida/internal/testbed/tier"
 	"weida/internal/testbed/virtual"
@@ -225,7 +225,7 @@ func TestLearnerAheadOfBlackoutIsReplaced(t *testing.T) {
 		if onN4(rows).Replica == learner.Replica {
 			t.Errorf("the learner %+v was kept: %+v", learner, rows)
 		}
-		r.AwaitStatus(0, "a healthy cluster", func(s admin.ClusterStatus) bool { return s.Healthy })
+		r.AwaitStatus(0, "a healthy cluster", func(s status.ClusterStatus) bool { return s.Healthy })
 		if res := r.send(wire.Replicated(5, wire.Written)); res.Offset != from {
 			t.Errorf("%+v after a loss from offset %d on", res, from)
 		}

@@ -12,11 +12,11 @@ import (
 	"time"
 
 	"weida/broker"
-	"weida/broker/admin"
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
+	"weida/internal/admin/status"
 	"weida/internal/testbed/inprocess"
 	"weida/internal/testbed/tier"
 	"weida/internal/testbed/virtual"
@@ -161,7 +161,7 @@ func healed(r *rig.Cluster, v *victim, node int, said *rig.LogCapture) {
 	r.Until(v.name+" is told", func() bool { return len(said.With(dir, "damage"))+len(said.With(dir, "repaired")) > 0 })
 	r.Until(v.name+" is whole", func() bool {
 		time.Sleep(50 * time.Millisecond)
-		return slices.ContainsFunc(r.Nodes[node].Local().Groups, func(g admin.Group) bool {
+		return slices.ContainsFunc(r.Nodes[node].Local().Groups, func(g status.Group) bool {
 			return g.ID == v.group && g.Trouble == "" && (g.Damage == nil || g.Damage.Open == 0)
 		}) && v.publish(r, 10, 3)
 	})

@@ -11,11 +11,11 @@ import (
 	"time"
 
 	"weida/broker"
-	"weida/broker/admin"
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
+	"weida/internal/admin/status"
 	"weida/internal/testbed/tier"
 	"weida/internal/testbed/virtual"
 )
@@ -40,7 +40,7 @@ func divergeN1(r *rig.Cluster) string {
 	r.Check(os.CopyFS(backup, os.DirFS(restored)))
 	r.Start(1)
 	// An election now would begin a term that the backup lacks, and that n2 and n3 would begin again.
-	r.AwaitStatus(0, "n2 follows again", func(s admin.ClusterStatus) bool { return s.Healthy })
+	r.AwaitStatus(0, "n2 follows again", func(s status.ClusterStatus) bool { return s.Healthy })
 	r.Stop(2)
 	publish("lost", 40, 2)
 	r.Stop(1) // first, so that n1 hands its leadership to nobody
@@ -68,8 +68,8 @@ func TestDivergedReplicaIsReportedAndKept(t *testing.T) {
 				strings.Contains(text, "at least 40 confirmed messages (offsets 5 to 44)")
 		}
 		for range 2 {
-			r.AwaitStatus(1, "the divergence", func(s admin.ClusterStatus) bool {
-				return !s.Healthy && slices.ContainsFunc(s.Groups, func(g admin.GroupState) bool {
+			r.AwaitStatus(1, "the divergence", func(s status.ClusterStatus) bool {
+				return !s.Healthy && slices.ContainsFunc(s.Groups, func(g status.GroupState) bool {
 					return g.Group == "queue/q" && says(g.Why+g.Remedy)
 				})
 			})
@@ -92,9 +92,9 @@ func TestDivergedReplicaIsReportedAndKept(t *testing.T) {
 		r.Stop(0)
 		r.Check(os.Rename(dir, filepath.Join(r.Dir, "kept")))
 		r.Start(0)
-		r.AwaitStatus(1, "a new replica", func(s admin.ClusterStatus) bool {
-			return slices.ContainsFunc(s.Groups, func(g admin.GroupState) bool {
-				return g.Group == "queue/q" && g.Health == admin.Healthy
+		r.AwaitStatus(1, "a new replica", func(s status.ClusterStatus) bool {
+			return slices.ContainsFunc(s.Groups, func(g status.GroupState) bool {
+				return g.Group == "queue/q" && g.Health == status.Healthy
 			})
 		})
 	})
@@ -112,7 +112,7 @@ func TestDivergedReplicaIsSetAside(t *testing.T) {
 		})
 		dir := divergeN1(r)
 		r.Until("the replica halts", func() bool {
-			return slices.ContainsFunc(r.Nodes[0].Local().Diverged, func(d admin.Divergence) bool { return d.Dir == dir })
+			return slices.ContainsFunc(r.Nodes[0].Local().Diverged, func(d status.Divergence) bool { return d.Dir == dir })
 		})
 		r.MakeQueue("q", rig.On("n2"))
 		r.Until("the replica is gone", func() bool {

@@ -10,12 +10,12 @@ import (
 	"time"
 
 	"weida/broker"
-	"weida/broker/admin"
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/internal/dormant"
 	"weida/broker/tests/internal/rig"
 	"weida/internal/admin/adminclient"
+	"weida/internal/admin/status"
 	"weida/internal/testbed/inprocess"
 	"weida/internal/testbed/virtual"
 	"weida/internal/testhook"
@@ -80,7 +80,7 @@ func (c idleCluster) coldStart() {
 
 func (c idleCluster) awaitHealthy() {
 	c.T.Helper()
-	c.AwaitStatus(len(c.Nodes)-1, "health", func(s admin.ClusterStatus) bool { return s.Healthy })
+	c.AwaitStatus(len(c.Nodes)-1, "health", func(s status.ClusterStatus) bool { return s.Healthy })
 }
 
 // wantDormant checks that all running nodes have exactly these queues dormant, once all elections have ended.
@@ -193,9 +193,9 @@ func TestQueuesWithWorkAreOpenedAtTheStart(t *testing.T) {
 		c.startAll()
 		c.awaitHealthy()
 		c.wantDormant("other", "q")
-		c.AwaitLive("written", "it has its message", func(l admin.Live) bool { return l.Ready == 1 })
-		c.AwaitLive("delayed", "its message is due", func(l admin.Live) bool { return l.Ready == 1 })
-		c.AwaitLive("other", "it has the dead letter", func(l admin.Live) bool { return l.Ready == 2 })
+		c.AwaitLive("written", "it has its message", func(l status.Live) bool { return l.Ready == 1 })
+		c.AwaitLive("delayed", "its message is due", func(l status.Live) bool { return l.Ready == 1 })
+		c.AwaitLive("other", "it has the dead letter", func(l status.Live) bool { return l.Ready == 2 })
 	})
 }
 
@@ -206,7 +206,7 @@ func TestOperatorsReachDormantQueues(t *testing.T) {
 			spec := c.spec()
 			spec.Delivery.TTL = control.Duration(time.Second)
 			c.MakeQueue("q", spec)
-			c.AwaitLive("q", "the policy applies", func(l admin.Live) bool { return l.Expired == 1 })
+			c.AwaitLive("q", "the policy applies", func(l status.Live) bool { return l.Expired == 1 })
 		},
 		"a deletion": func(c idleCluster) {
 			dir := c.GroupDir(2, "q")
@@ -216,7 +216,7 @@ func TestOperatorsReachDormantQueues(t *testing.T) {
 		},
 		"a transfer": func(c idleCluster) {
 			c.Check(rig.ViewOf(c.Nodes[0]).Transfer(c.Ctx, c.Queue("q").Metadata.UID, c.Nodes[1].Local().Node, true))
-			c.AwaitLive("q", "n2 leads", func(l admin.Live) bool { return l.Leader == "n2" })
+			c.AwaitLive("q", "n2 leads", func(l status.Live) bool { return l.Leader == "n2" })
 		},
 		"a redrive": func(c idleCluster) {
 			c.MakeQueue("target", c.spec())
@@ -241,7 +241,7 @@ func TestDormantQueuesOpenWhenTheClusterChanges(t *testing.T) {
 	for name, change := range map[string]func(*rig.Disks){
 		"the leader's node stops": func(d *rig.Disks) {
 			d.Stop(0)
-			d.AwaitLive("q", "another node leads", func(l admin.Live) bool { return l.Leader != "n1" && l.Ready == 1 })
+			d.AwaitLive("q", "another node leads", func(l status.Live) bool { return l.Leader != "n1" && l.Ready == 1 })
 			d.Start(0)
 			if live, leads := d.Nodes[0].Live(d.Queue("q").Metadata.UID); leads && rig.ReplicaOf(d.Nodes[0], "q") == nil {
 				d.T.Errorf("the former leader reports %+v from its summary", live)

@@ -8,10 +8,10 @@ import (
 	"testing"
 	"time"
 
-	"weida/broker/admin"
 	"weida/broker/client"
 	"weida/broker/internal/dormant"
 	"weida/broker/tests/internal/rig"
+	"weida/internal/admin/status"
 	"weida/internal/testbed/inprocess"
 	"weida/internal/testbed/relay"
 	"weida/internal/testbed/virtual"
@@ -41,7 +41,7 @@ func TestDamagedHeaderOfTheOnlyDormantReplicaIsReported(t *testing.T) {
 		c.coldStart()
 		c.wantDormant("q")
 		c.Check(flipLog(t, c.GroupDir(0, "q")))
-		c.AwaitStatus(0, "the notice", func(s admin.ClusterStatus) bool {
+		c.AwaitStatus(0, "the notice", func(s status.ClusterStatus) bool {
 			return !s.Healthy && len(s.Notices) > 0 && s.Notices[0].Object == "queue/q" && s.Notices[0].Reason == "Corrupt"
 		})
 		if _, err := c.Client().Publish(c.Ctx, "q", nil); err == nil {

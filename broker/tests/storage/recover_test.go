@@ -14,13 +14,13 @@ import (
 	"time"
 
 	"weida/broker"
-	"weida/broker/admin"
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
 	"weida/fsync"
 	"weida/fsync/faultfs"
+	"weida/internal/admin/status"
 	"weida/internal/testbed/inprocess"
 	"weida/internal/testbed/tier"
 	"weida/internal/testbed/virtual"
@@ -224,14 +224,14 @@ func testStaleRegistry(t *testing.T, grows bool) {
 	r.Start(0)
 
 	// With two of five nodes down, one slow node costs the control group its leader.
-	ask := func(id string, dry bool) (plan *admin.RecoverResponse, err error) {
+	ask := func(id string, dry bool) (plan *status.RecoverResponse, err error) {
 		r.Until("the control group has a leader", func() bool {
-			plan, err = r.Admin(1).Recover(r.Ctx, admin.RecoverRequest{Group: "queue/q", Plan: id}, dry)
+			plan, err = r.Admin(1).Recover(r.Ctx, status.RecoverRequest{Group: "queue/q", Plan: id}, dry)
 			return !strings.Contains(fmt.Sprint(err), "control group has no leader")
 		})
 		return plan, err
 	}
-	var plan *admin.RecoverResponse
+	var plan *status.RecoverResponse
 	r.Until("the dry run names the survivor", func() bool {
 		plan, _ = ask("", true) // it is refused until the others count as lost
 		return plan != nil && plan.Keep == "n1"

@@ -12,13 +12,13 @@ import (
 	"time"
 
 	"weida/broker"
-	"weida/broker/admin"
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
 	"weida/fsync"
 	"weida/fsync/memfs"
+	"weida/internal/admin/status"
 	"weida/internal/testbed/inprocess"
 	"weida/internal/testbed/relay"
 	"weida/internal/testbed/virtual"
@@ -179,7 +179,7 @@ func (r *redoRig) wantWhole(queues ...string) {
 	for _, q := range queues {
 		r.ConsumeNumbered(r.client, q, r.sent[q])
 	}
-	r.AwaitStatus(0, "a healthy cluster without a notice", func(s admin.ClusterStatus) bool {
+	r.AwaitStatus(0, "a healthy cluster without a notice", func(s status.ClusterStatus) bool {
 		return s.Healthy && len(s.Notices) == 0
 	})
 }
@@ -216,9 +216,9 @@ func TestRedoOutlastsATrimAndAnInstall(t *testing.T) {
 		r := newRedoRig(t, 3, "a", "q")
 		stop := r.holdTail()
 		r.fillRings("a", "q")
-		logOf := func(node int) admin.Group {
+		logOf := func(node int) status.Group {
 			groups := r.Nodes[node].Local().Groups
-			return groups[slices.IndexFunc(groups, func(g admin.Group) bool { return g.Queue == "q" })]
+			return groups[slices.IndexFunc(groups, func(g status.Group) bool { return g.Queue == "q" })]
 		}
 		r.network.Set(relay.Faults{Cut: relay.Isolate(2, true)})
 		r.Until("n1 stops sending to n3", func() bool { return rig.HasLinkDown(r.Nodes[0]) })
@@ -291,14 +291,14 @@ func TestLostRingOfOneNodeIsReported(t *testing.T) {
 	for name, harm := range ringHarms {
 		virtual.Run(t, name, func(t *testing.T) {
 			r := loseRing(t, 1, harm)
-			var notices []admin.Notice
-			r.AwaitStatus(0, "the data-loss events", func(s admin.ClusterStatus) bool {
+			var notices []status.Notice
+			r.AwaitStatus(0, "the data-loss events", func(s status.ClusterStatus) bool {
 				notices = s.Notices
 				return s.Healthy && len(notices) == 2
 			})
 			for i, q := range []string{"a", "b"} {
 				n, kept := notices[i], int(r.Live(q).In)
-				if n.Object != "queue/"+q || n.Reason != admin.ReasonDataLoss || !strings.Contains(n.Message, "redo file") ||
+				if n.Object != "queue/"+q || n.Reason != status.ReasonDataLoss || !strings.Contains(n.Message, "redo file") ||
 					!strings.Contains(n.Message, fmt.Sprintf("from offset %d on", kept)) || kept >= r.sent[q] {
 					t.Errorf("%s has kept %d of %d messages, and the notice is %+v", q, kept, r.sent[q], n)
 				}

@@ -12,11 +12,11 @@ import (
 	"time"
 
 	"weida/broker"
-	"weida/broker/admin"
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
+	"weida/internal/admin/status"
 	"weida/internal/testbed/tier"
 	"weida/internal/testbed/virtual"
 )
@@ -120,7 +120,7 @@ func memberOf(r *rig.Cluster, i int) (id uint64) {
 	r.T.Helper()
 	r.Until(r.Configs[i].Name+" is a voter of three", func() bool {
 		local := r.Nodes[i].Local()
-		return len(r.Nodes[i].Registry().Queues) == 2 && slices.ContainsFunc(local.Groups, func(g admin.Group) bool {
+		return len(r.Nodes[i].Registry().Queues) == 2 && slices.ContainsFunc(local.Groups, func(g status.Group) bool {
 			if g.Queue != "" || g.Replication == nil {
 				return false
 			}

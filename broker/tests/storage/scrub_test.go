@@ -9,17 +9,17 @@ import (
 	"time"
 
 	"weida/broker"
-	"weida/broker/admin"
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
+	"weida/internal/admin/status"
 	"weida/internal/testbed/virtual"
 )
 
 func termOf(n *broker.Node, queue string) uint64 {
 	groups := n.Local().Groups
-	return groups[slices.IndexFunc(groups, func(g admin.Group) bool { return g.Queue == queue })].Term
+	return groups[slices.IndexFunc(groups, func(g status.Group) bool { return g.Queue == queue })].Term
 }
 
 // Bits are flipped in the files of the leader and of a follower while they run: every message comes to the consumer
@@ -111,7 +111,7 @@ func TestDamageOfTheOnlyReplica(t *testing.T) {
 		}
 		path := r.Flip(0, text(4))
 		r.Until("it is found", func() bool { return r.Nodes[0].Counters().Scrub.Open == 1 })
-		shown := slices.ContainsFunc(r.Nodes[0].Local().Groups, func(g admin.Group) bool {
+		shown := slices.ContainsFunc(r.Nodes[0].Local().Groups, func(g status.Group) bool {
 			d := g.Damage
 			return g.Queue == "q" && d != nil && d.Open == 1 && strings.Contains(d.Why, path) && g.Trouble == ""
 		})

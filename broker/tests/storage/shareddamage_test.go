@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"weida/broker"
-	"weida/broker/admin"
 	"weida/broker/client"
 	"weida/broker/tests/internal/rig"
 	"weida/internal/admin/status"
@@ -61,7 +60,7 @@ func TestMessageThatIsDamagedEverywhereIsNamedAndCostsNoReplica(t *testing.T) {
 				t.Fatalf("node %d has given up %d replicas; the term went from %d to %d", i+1, aside, before, term())
 			}
 		}
-		c.AwaitStatus(0, "the message is named", func(s admin.ClusterStatus) bool {
+		c.AwaitStatus(0, "the message is named", func(s status.ClusterStatus) bool {
 			return !s.Healthy && strings.Contains(fmt.Sprint(s.Groups), "weida remove q --offset 3")
 		})
 		_, err := c.Admin(0).TakeSelection(c.Ctx, "q", "", status.Selection{Offsets: []uint64{3}}, false)

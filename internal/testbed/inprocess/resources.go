@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"path/filepath"
 
-	"weida/broker/admin"
 	"weida/broker/control"
 	"weida/broker/wire"
+	"weida/internal/admin/status"
 	"weida/internal/lists"
 )
 
@@ -64,7 +64,7 @@ func (c *Cluster) GroupDir(node int, queue string) string {
 }
 
 // Live returns the counts of a queue, from the first node that serves it. They are zero if no node does.
-func (c *Cluster) Live(queue string) admin.Live {
+func (c *Cluster) Live(queue string) status.Live {
 	uid := c.Queue(queue).Metadata.UID
 	for _, n := range c.Nodes {
 		if n == nil {
@@ -74,7 +74,7 @@ func (c *Cluster) Live(queue string) admin.Live {
 			return live
 		}
 	}
-	return admin.Live{}
+	return status.Live{}
 }
 
 // AwaitGone waits until a deleted queue has left the registry.

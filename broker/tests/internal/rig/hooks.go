@@ -7,6 +7,7 @@ import (
 	"weida/broker/engine"
 	"weida/broker/internal/nodeparts"
 	"weida/broker/internal/operations"
+	"weida/broker/internal/session"
 	"weida/broker/peer"
 	"weida/fsync"
 	"weida/internal/testhook"
@@ -34,7 +35,7 @@ func StallHTTPAfter(c *broker.Config, d time.Duration) { testhook.Of(c).HTTPStal
 func UseWallClock(c *broker.Config, now func() time.Time) { testhook.Of(c).WallClock = now }
 
 // UseRouter makes a node without seeds find other nodes and their queues through a router.
-func UseRouter(c *broker.Config, r broker.Router) { nodeparts.UseRouter(c, r) }
+func UseRouter(c *broker.Config, r session.Router) { nodeparts.UseRouter(c, r) }
 
 // ClusterVersionOf returns a node's cluster version.
 func ClusterVersionOf(n *broker.Node) uint32 { return nodeparts.Of(n).Cluster.Version() }

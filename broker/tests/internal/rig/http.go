@@ -19,6 +19,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/internal/httpmsg"
 	"weida/broker/wire"
+	"weida/internal/admin/pubresult"
 	"weida/internal/host/socket"
 	"weida/internal/testbed/inprocess"
 	"weida/internal/testbed/virtual"
@@ -92,14 +93,14 @@ func (r *HTTP) AddClient(name string, spec control.ClientSpec, tokens ...string)
 type HTTPAnswer struct {
 	Status int    `json:"-"`
 	Text   string `json:"-"`
-	admin.PublishResult
-	admin.PeekedMessages
-	Results []admin.PublishResult `json:"results"`
-	Copies  []admin.PublishResult `json:"copies"`
-	Seconds *float64              `json:"seconds"`
-	Field   string                `json:"field"`
-	Cursor  string                `json:"cursor"`
-	Gap     httpmsg.Gap           `json:"gap"`
+	pubresult.PublishResult
+	httpmsg.PeekedMessages
+	Results []pubresult.PublishResult `json:"results"`
+	Copies  []pubresult.PublishResult `json:"copies"`
+	Seconds *float64                  `json:"seconds"`
+	Field   string                    `json:"field"`
+	Cursor  string                    `json:"cursor"`
+	Gap     httpmsg.Gap               `json:"gap"`
 }
 
 const OnQ = "/v1/queues/q/messages"

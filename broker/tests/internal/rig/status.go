@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"weida/broker"
-	"weida/broker/admin"
 	"weida/broker/control"
 	"weida/broker/engine"
 	"weida/broker/peer"
@@ -39,7 +38,7 @@ func (r *Cluster) Request(node int, method, path, body string) (status int, answ
 }
 
 // Reported returns the counts of q as the first node's admin API reports them, or nil while no leader answers.
-func (r *Cluster) Reported() *admin.Live {
+func (r *Cluster) Reported() *status.Live {
 	r.T.Helper()
 	q, err := r.Admin(0).Queue(r.Ctx, "q")
 	if _, refused := errors.AsType[*adminclient.Error](err); refused {
@@ -50,16 +49,16 @@ func (r *Cluster) Reported() *admin.Live {
 }
 
 // StatusOf is what GET /v1/cluster answers on a node.
-func (r *Cluster) StatusOf(i int) admin.ClusterStatus {
+func (r *Cluster) StatusOf(i int) status.ClusterStatus {
 	n := r.Nodes[i]
 	ctx, cancel := context.WithTimeout(r.Ctx, 2*time.Second)
 	defer cancel()
-	c := admin.Cluster{Registry: n.Registry(), Facts: append([]admin.Facts{n.Local()}, n.Others(ctx)...)}
+	c := status.Cluster{Registry: n.Registry(), Facts: append([]status.Facts{n.Local()}, n.Others(ctx)...)}
 	return c.Status()
 }
 
 // AwaitStatus waits until the status on a node is as wanted.
-func (r *Cluster) AwaitStatus(i int, what string, ok func(admin.ClusterStatus) bool) {
+func (r *Cluster) AwaitStatus(i int, what string, ok func(status.ClusterStatus) bool) {
 	r.T.Helper()
 	deadline := time.Now().Add(2 * time.Minute)
 	for s := r.StatusOf(i); !ok(s); s = r.StatusOf(i) {
@@ -73,18 +72,18 @@ func (r *Cluster) AwaitStatus(i int, what string, ok func(admin.ClusterStatus) b
 func (r *Cluster) AwaitNewestVersion() {
 	r.T.Helper()
 	for i, n := range r.Nodes {
-		r.AwaitStatus(i, "the newest version", func(s admin.ClusterStatus) bool {
+		r.AwaitStatus(i, "the newest version", func(s status.ClusterStatus) bool {
 			return ClusterVersionOf(n) == Newest && s.ClusterVersion.Current == Newest
 		})
 	}
 }
 
 // AwaitLive waits until the counts of a queue's leader are as wanted, and returns that node.
-func (r *Cluster) AwaitLive(queue, what string, ok func(admin.Live) bool) (leader int) {
+func (r *Cluster) AwaitLive(queue, what string, ok func(status.Live) bool) (leader int) {
 	r.T.Helper()
 	r.Until(queue+": "+what, func() bool {
 		leader = slices.IndexFunc(r.Nodes, func(n *broker.Node) bool {
-			return n != nil && slices.ContainsFunc(n.Local().Groups, func(g admin.Group) bool {
+			return n != nil && slices.ContainsFunc(n.Local().Groups, func(g status.Group) bool {
 				return g.Queue == queue && g.Live != nil && ok(*g.Live)
 			})
 		})
@@ -157,13 +156,13 @@ func WantNotices(c *inprocess.Cluster, queue, reasons, text string) {
 func (r *Cluster) Leads(queue string) (at int) {
 	r.T.Helper()
 	r.Until("somebody leads", func() bool {
-		at = slices.IndexFunc(r.Nodes, func(n *broker.Node) bool { return roleOf(n, queue) == admin.RoleLeader })
+		at = slices.IndexFunc(r.Nodes, func(n *broker.Node) bool { return roleOf(n, queue) == status.RoleLeader })
 		return at >= 0
 	})
 	return at
 }
 
-func roleOf(n *broker.Node, queue string) admin.Role {
+func roleOf(n *broker.Node, queue string) status.Role {
 	for _, g := range n.Local().Groups {
 		if g.Queue == queue {
 			return g.Role
@@ -189,8 +188,8 @@ func (r *Cluster) Serving(name string) (q *engine.Queue) {
 
 func (r *Cluster) AwaitVoters(n int) {
 	r.T.Helper()
-	r.AwaitStatus(0, "the voters", func(s admin.ClusterStatus) bool {
+	r.AwaitStatus(0, "the voters", func(s status.ClusterStatus) bool {
 		return s.Healthy && len(s.Nodes) == n &&
-			!slices.ContainsFunc(s.Nodes, func(m admin.Member) bool { return !m.Status.Voter })
+			!slices.ContainsFunc(s.Nodes, func(m status.Member) bool { return !m.Status.Voter })
 	})
 }
