@@ -17,7 +17,6 @@ import (
 	"weida/broker/internal/declare"
 	"weida/broker/internal/exchange"
 	"weida/broker/internal/tcp"
-	"weida/broker/wire"
 )
 
 // AMQPListener configures the port for AMQP 0-9-1. Clients log in with their names and tokens. The port speaks TLS with
@@ -136,7 +135,7 @@ func (n *Node) serveAMQP(port net.Listener, keys *apiKeys) {
 	o := amqp.Options{
 		Plaintext: a.Plaintext || a.loopback(), Guest: a.Guest,
 		Node: n.c.Name, Version: n.c.Version.Version, ClusterID: n.clusterID, Log: n.c.Log.With("port", "amqp"),
-		Access: n.access, Dial: n.dialAs, CheckVersion: n.checkAMQPVersion, Router: n.router,
+		Access: n.access, Dial: n.dialAs, CheckVersion: n.cluster.Registry.AwaitAllowed, Router: n.router,
 		AuditDenial: n.ports.handlers.AuditDenial, StopWait: a.StopWait, Memory: n.memory,
 		AwaitVersion: n.cluster.AwaitVersion, Exclusive: n.cluster.Exclusive, Owner: n.ops.OwnerState,
 		GlobalPrefetch: a.GlobalPrefetch, Handover: a.Handover, Limits: n.limits, Quotas: n.quotas,
@@ -196,16 +195,6 @@ func (n *Node) amqpOwnerRestarted(text string) (restarted bool) {
 func (n *Node) clusterID() (id string) {
 	n.cluster.Registry.Read(func(s *control.State) { id = s.Cluster().ID })
 	return id
-}
-
-// checkAMQPVersion refuses AMQP connections while a member may run a release without the frames that they need.
-func (n *Node) checkAMQPVersion(ctx context.Context) *wire.Error {
-	if n.cluster.AwaitVersion(ctx, control.MaintenanceVersion) {
-		return nil
-	}
-	return &wire.Error{Code: wire.NeedsUpgrade, Detail: fmt.Sprintf(
-		"AMQP needs cluster version %d, and this node knows of version %d; upgrade every node",
-		control.MaintenanceVersion, n.cluster.Version())}
 }
 
 // AMQPAddr is the address of the AMQP listener, or nil if it is disabled.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"regexp"
+	"slices"
 	"time"
 
 	"weida/broker/connector/driver"
@@ -77,6 +78,9 @@ type Config struct {
 	// AllowVolatileData lets a test run the node where a power cut loses what is flushed: on a tmpfs, or on a mount with
 	// nobarrier. Otherwise Open refuses such a Dir. WEIDA_ALLOW_VOLATILE_DATA=true in the environment sets it too.
 	AllowVolatileData bool
+	// HoldVersion keeps the cluster at that cluster version, so that its nodes can return to the previous release. If it
+	// is 0, WEIDA_HOLD_VERSION in the environment sets it.
+	HoldVersion uint32
 	// Seeds are the nodes that found the cluster: one, or at least three. Every node has the same list. Without seeds
 	// this node is a cluster of its own.
 	Seeds []control.Seed
@@ -161,6 +165,9 @@ func (c *Config) setDefaults() (err error) {
 		return errors.New("cluster: only a node with seeds has this setting; nothing was started or changed")
 	}
 	c.test.VersionLimit = cmp.Or(c.test.VersionLimit, control.MaxClusterVersion)
+	if err := c.readHold(); err != nil {
+		return err
+	}
 	if d := c.FlushInterval; d < 0 || d > flushIntervalMax || d%tickTime != 0 {
 		return fmt.Errorf("flushInterval: %v is not a multiple of %v between %v and %v; nothing was started or changed",
 			d, tickTime, tickTime, flushIntervalMax)
@@ -173,6 +180,17 @@ func (c *Config) setDefaults() (err error) {
 	}
 	c.Consensus, err = c.Consensus.withDefaults()
 	return err
+}
+
+// members returns the nodes that the configuration names.
+func (c *Config) members() []control.Seed {
+	list := slices.Clone(c.Seeds)
+	if c.Join != nil {
+		for _, m := range c.Join.Members {
+			list = append(list, control.Seed{Name: m.Name, Fingerprint: m.Fingerprint, Address: m.Address})
+		}
+	}
+	return list
 }
 
 const flushIntervalMax = time.Minute

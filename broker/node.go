@@ -56,6 +56,9 @@ type Node struct {
 
 // Open opens the data directory, listens, and returns when the queues are open. The node already serves while it opens
 // them. The caller must close the node.
+//
+// A node that is new, or has the data of a release before the previous one, serves only once it has reached a majority
+// of its cluster. Open does not wait for that.
 func Open(c Config) (*Node, error) {
 	n := &Node{c: c, log: newNodeLog(c.Log)}
 	n.c.Log = slog.New(n.log.handler)
@@ -84,6 +87,9 @@ func (n *Node) open() (err error) {
 			return err
 		}
 	}
+	if err := cluster.CheckRunningMembers(c.Wait, dir, c.Identity, c.members()); err != nil {
+		return err
+	}
 	if err := n.storage.open(c); err != nil {
 		return err
 	}
@@ -98,7 +104,7 @@ func (n *Node) open() (err error) {
 		Join:    c.Join, Advertise: c.Advertise, ListenAddress: c.Listen, Admin: c.Admin, RaftStreams: c.Consensus.Streams,
 		MaxVersion: c.test.VersionLimit, Connectors: c.Connectors, Drivers: c.Drivers, AbsentTimeout: c.test.Absent,
 		Listen: n.listen, Client: n.clientOptions, Observe: n.latency.Record, Zone: c.Zone, WallClock: c.test.WallClock,
-		Volatile:    c.refusedAsVolatile,
+		Volatile: c.refusedAsVolatile, Hold: c.holds(), FirstEntries: c.test.FirstEntries,
 		DormantFrom: c.test.DormantFrom, ScrubBytes: c.ScrubBytes, ScrubEvery: c.ScrubEvery,
 		OthersWentOn: func() bool { return n.ops.OthersWentOn() },
 		DrainClients: func(node uint64) bool { return n.ops.DrainClientsOf(node) },
@@ -176,14 +182,27 @@ func (n *Node) open() (err error) {
 	n.clients.Start(n.listener, n.cluster.Peers.Accept)
 	n.serveAMQP(amqpPort, keys)
 	n.cluster.Go(n.leaveBeforeRemoval)
+	n.cluster.Go(func(ctx context.Context) { n.reconcilePolicies(ctx, keys) })
+	if n.cluster.Unopened() == 0 || wait.Closed(n.cluster.Ready()) {
+		n.openQueues(context.Background())
+		return nil
+	}
+	n.cluster.Go(func(ctx context.Context) {
+		if wait.For(ctx, n.cluster.Ready()) {
+			n.openQueues(ctx)
+		}
+	})
+	return nil
+}
+
+// openQueues opens the replicas that the node has at its start.
+func (n *Node) openQueues(ctx context.Context) {
 	if n.cluster.Unopened() > 0 { // a queue counts the time for which the node was down
-		n.ops.AwaitClocks(context.Background())
+		n.ops.AwaitClocks(ctx)
 	}
 	n.cluster.OpenQueues()
 	n.cluster.Go(n.ops.RecordSummaries)
 	n.cluster.Go(n.ops.CompareSummaries)
-	n.cluster.Go(func(ctx context.Context) { n.reconcilePolicies(ctx, keys) })
-	return nil
 }
 
 func (n *Node) operationsConfig() operations.Config {
@@ -208,6 +227,7 @@ func (n *Node) sessionOptions() session.Options {
 		ClusterVersion: n.cluster.Version, Access: n.access, Shared: n.cluster.SharedIdentity(),
 		AwaitVersion: n.cluster.AwaitVersion, Exchanges: n.router, Memory: n.memory, OwnerGone: n.amqpOwnerGone,
 		OwnerRestarted: n.amqpOwnerRestarted, Limits: n.limits, Quotas: n.quotas,
+		Ready: n.cluster.Ready(), AwaitReady: n.cluster.Registry.AwaitAllowed,
 		DiskBusy: func() bool { return n.storage.host.DiskBusy() && !n.stopping.Load() },
 	}
 	if n.cluster.Peers != nil {

@@ -2,7 +2,6 @@ package broker
 
 import (
 	"context"
-	"fmt"
 	"time"
 
 	"weida/broker/client"
@@ -50,7 +49,7 @@ func (n *Node) newGateway() *gateway.Gateway {
 			if !setUp.await(ctx) {
 				return &wire.Error{Code: wire.Stopping}
 			}
-			return n.checkMessageVersion(ctx)
+			return n.cluster.Registry.AwaitAllowed(ctx)
 		},
 		Dial: func(ctx context.Context, caller endpoint.Fingerprint) (*client.Client, error) {
 			if caller == access.Loopback().Key {
@@ -95,14 +94,4 @@ func (n *Node) isDown(fingerprint string) bool {
 func (n *Node) earliestTime() time.Time {
 	now, _ := n.cluster.Clocks.Earliest()
 	return now
-}
-
-// checkMessageVersion refuses the message routes while a member may run a release without them.
-func (n *Node) checkMessageVersion(ctx context.Context) *wire.Error {
-	if n.cluster.AwaitVersion(ctx, control.DeliveryVersion) {
-		return nil
-	}
-	return &wire.Error{Code: wire.NeedsUpgrade, Detail: fmt.Sprintf(
-		"Messages over HTTP need cluster version %d, and this node knows of version %d", control.DeliveryVersion,
-		n.cluster.Version())}
 }

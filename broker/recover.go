@@ -72,12 +72,7 @@ func (r *Recovery) Plan() (plan *RecoveryPlan, begun bool, err error) {
 func (r *Recovery) Check(ctx context.Context) error {
 	var seeds []control.Seed
 	for i := range r.configs {
-		seeds = append(seeds, r.configs[i].Seeds...)
-		if join := r.configs[i].Join; join != nil {
-			for _, m := range join.Members {
-				seeds = append(seeds, control.Seed{Fingerprint: m.Fingerprint, Address: m.Address})
-			}
-		}
+		seeds = append(seeds, r.configs[i].members()...)
 	}
 	return recovery.CheckStopped(ctx, &r.record.Plan, r.dirs, seeds)
 }

@@ -4,18 +4,23 @@ import (
 	"context"
 	"net"
 	"sync/atomic"
+
+	"weida/internal/host/wait"
 )
 
-// setUpWait keeps applications waiting for Config.SetUp.
+// setUpWait keeps applications waiting for Config.SetUp, and AMQP connections also until the node serves.
 type setUpWait struct {
 	setUp   <-chan struct{}
+	ready   <-chan struct{} // see cluster.Manager.Ready
 	catchUp func(context.Context) bool
 	stopped <-chan struct{} // closed when the node stops
 	over    atomic.Bool
 }
 
 func (n *Node) newSetUpWait() *setUpWait {
-	return &setUpWait{setUp: n.c.SetUp, catchUp: n.cluster.CatchUp, stopped: n.clients.Context().Done()}
+	return &setUpWait{
+		setUp: n.c.SetUp, ready: n.cluster.Ready(), catchUp: n.cluster.CatchUp, stopped: n.clients.Context().Done(),
+	}
 }
 
 // await reports whether this node knows what has been set up. It fails if ctx ends or the node stops.
@@ -35,9 +40,9 @@ func (w *setUpWait) await(ctx context.Context) bool {
 	return true
 }
 
-// hold returns a listener that passes on no connection before the set-up has ended.
+// hold returns a listener that passes on no connection before the node serves and the set-up has ended.
 func (w *setUpWait) hold(l net.Listener) net.Listener {
-	if w.setUp == nil {
+	if w.setUp == nil && wait.Closed(w.ready) {
 		return l
 	}
 	open, cancel := context.WithCancel(context.Background())
@@ -53,7 +58,7 @@ type heldListener struct {
 
 // Accept implements net.Listener.
 func (l *heldListener) Accept() (net.Conn, error) {
-	if !l.wait.await(l.open) {
+	if !wait.For(l.open, l.wait.ready) || !l.wait.await(l.open) {
 		return nil, net.ErrClosed
 	}
 	return l.Listener.Accept()

@@ -15,6 +15,8 @@ import (
 const (
 	// FirstClusterVersion is the version of a cluster whose log has no Raise.
 	FirstClusterVersion uint32 = 1
+	// MinClusterVersion is the lowest cluster version at which this build serves. It is that of the previous release.
+	MinClusterVersion uint32 = 11
 	// MaxClusterVersion is the highest cluster version that this build supports.
 	MaxClusterVersion uint32 = 12
 	// OperationsVersion is the cluster version that clients as resources, backup and recovery need.
@@ -111,8 +113,8 @@ func (m *Mutation) CheckVersion(clusterVersion uint32) *Error {
 // reports a command that is too new instead of a malformed one.
 const raiseCommandVersion = 3
 
-// Raise raises the cluster version. The control leader proposes it only when every node supports that version, because
-// an entry is sent to every node even if it changes nothing.
+// Raise raises the cluster version. A node that does not support that version must never get the entry, so it is not
+// linked from the proposal on.
 type Raise struct {
 	To uint32
 	// New says that this build has founded the cluster, which then repairs itself by default. It needs version 8.

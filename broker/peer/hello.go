@@ -35,6 +35,8 @@ type features uint8
 // The bit of value 2 can get no new meaning, because earlier releases offer bulk connections with it.
 const (
 	featureShardStreams features = 1
+	// featureHold says that the node's operator holds the cluster version; see Options.Holds.
+	featureHold features = 4
 
 	ownFeatures = featureShardStreams
 )
@@ -91,11 +93,15 @@ func parseHello(b []byte) (h hello, err error) {
 
 // ownHello returns this node's hello for a link.
 func (l *Links) ownHello(k *link, attempt uint64, s endpoint.Share) hello {
-	return hello{
+	h := hello{
 		cluster: l.o.Cluster, from: l.o.Node, to: k.id, process: process{l.o.Disk, l.o.Incarnation, l.o.Nonce},
 		attempt: attempt, streams: uint32(s.Streams), window: uint32(s.Window), known: k.known(),
 		features: ownFeatures&^l.o.hooks.lacks | l.o.hooks.adds,
 	}
+	if l.o.Holds {
+		h.features |= featureHold
+	}
+	return h
 }
 
 // process identifies one incarnation of a node, that is, one run on one disk.

@@ -69,6 +69,8 @@ type Options struct {
 	Replaces func(cluster [16]byte) bool
 	// Version is the highest cluster version that this node supports, at most 255; 1 if zero.
 	Version uint32
+	// Holds says that this node's operator keeps the cluster at the version of the previous release.
+	Holds bool
 	// RequiredVersion returns the cluster version that another node must support to be linked; nil links all. It must not
 	// block.
 	RequiredVersion func() uint32

@@ -37,8 +37,8 @@ type VersionError struct {
 }
 
 func (e *VersionError) Error() string {
-	return fmt.Sprintf("node %d supports cluster version %d, and the cluster requires version %d; upgrade weida on it",
-		e.Node, e.Supported, e.Required)
+	return fmt.Sprintf("node %d supports cluster version %d, and the cluster requires version %d; stop that node, "+
+		"and start it with this build", e.Node, e.Supported, e.Required)
 }
 
 // outdatedLocked returns a *VersionError if the node's last hello named a version below the required one. The caller
@@ -62,18 +62,20 @@ func (l *Links) Outdated(node raftstore.NodeID) error {
 	return k.outdatedLocked()
 }
 
-// Version returns the highest cluster version that a node supports, or 0 if its link is down.
-func (l *Links) Version(node raftstore.NodeID) uint32 {
+// Version returns the highest cluster version that a node supports, or 0 if its link is down. holds is the node's
+// Options.Holds.
+func (l *Links) Version(node raftstore.NodeID) (supported uint32, holds bool) {
 	k := l.link(node)
 	if k == nil {
-		return 0
+		return 0, false
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.pair.Load() == nil {
-		return 0
+		return 0, false
 	}
-	return k.hello[kindRaft].version(k.dials)
+	h := &k.hello[kindRaft]
+	return h.version(k.dials), h.features&featureHold != 0
 }
 
 // DropOutdated closes the links to nodes below the required version. Call it after Options.RequiredVersion has risen.

@@ -19,6 +19,9 @@ type Settings struct {
 	VersionLimit uint32           // the highest cluster version that the node supports
 	DebtMax      int64            // the debt of a quota or a rate over AMQP
 	DormantFrom  int              // the number of replicas from which a start leaves idle ones closed
+	// FirstEntries are the commands with which the control log of a new cluster begins, as if an earlier release had
+	// founded it. With seeds, they may only raise the version.
+	FirstEntries [][]byte
 }
 
 // Of returns the settings inside a *broker.Config. Package broker imports this one, and sets the function.

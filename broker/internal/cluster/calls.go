@@ -25,11 +25,9 @@ const (
 	callJoin = 3
 	// callVersion asks for the control leader's registry version. The reply is 8 bytes, or empty from any other node.
 	callVersion = 4
-	// callMembers carries a registry version in 8 bytes. The reply is a memberList in JSON, empty unless it is later. Only
-	// nodes that support control.OperationsVersion are asked.
+	// callMembers carries a registry version in 8 bytes. The reply is a memberList in JSON, empty unless it is later.
 	callMembers = 5
-	// callCommands carries a JSON array of commands, from feature.CommandBatches on. The reply is an array of
-	// commandReply in the same order.
+	// callCommands carries a JSON array of commands. The reply is an array of commandReply in the same order.
 	callCommands = 6
 )
 

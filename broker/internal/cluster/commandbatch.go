@@ -11,7 +11,6 @@ import (
 	"weida/broker/internal/registry"
 	"weida/broker/peer"
 	"weida/broker/wire"
-	"weida/internal/cluster/feature"
 	"weida/internal/host/wait"
 	"weida/raftstore"
 )
@@ -28,7 +27,7 @@ const (
 
 // forwardInBatch is the registry's Forwarder.
 func (p *Peers) forwardInBatch(ctx context.Context, leader raftstore.NodeID, command []byte) (control.Result, error) {
-	if len(command) > batchedBytesMax || p.registry.AppliedClusterVersion() < feature.CommandBatches {
+	if len(command) > batchedBytesMax {
 		return p.forward(ctx, leader, command)
 	}
 	return p.batcher.forward(ctx, leader, command)

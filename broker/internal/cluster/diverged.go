@@ -203,8 +203,8 @@ func divergedError(d *status.Divergence, node string) error {
 // written queue adopt their best log, and a learner may have applied more. The queue's data-loss event covers those
 // entries, and the learner's files are set aside. The spec cannot tell whether that happened, because the durability
 // may have changed since. row may be nil.
-func aheadOfBlackout(k *control.Queue, row *control.Replica, clusterVersion uint32) error {
-	if row == nil || !row.Learner || clusterVersion < control.WrittenVersion {
+func aheadOfBlackout(k *control.Queue, row *control.Replica) error {
+	if row == nil || !row.Learner {
 		return nil
 	}
 	return &control.Trouble{Reason: reasonAhead, Lost: true, Message: fmt.Sprintf("this learner has entries that the "+

@@ -51,9 +51,6 @@ func (k *linker) learn(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, registry.LeaderTimeout)
 	defer cancel()
 	for _, id := range k.peers.others() {
-		if k.peers.links.Version(id) < control.OperationsVersion {
-			continue
-		}
 		request := binary.BigEndian.AppendUint64([]byte{callMembers}, k.membership.current().Version)
 		reply, err := k.peers.links.Call(ctx, id, request)
 		var list memberList

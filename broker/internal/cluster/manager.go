@@ -43,7 +43,6 @@ import (
 	"weida/broker/peer"
 	"weida/broker/wire"
 	"weida/internal/cluster/clocks"
-	"weida/internal/cluster/feature"
 	"weida/internal/cluster/placement"
 	"weida/internal/host/wait"
 	"weida/raftstore"
@@ -74,7 +73,9 @@ type Config struct {
 	ListenAddress string // broker.Config.Listen
 	Admin         string // advertised to the other nodes, unless the seeds give one
 	RaftStreams   int
-	MaxVersion    uint32 // the highest cluster version that this node supports
+	MaxVersion    uint32   // the highest cluster version that this node supports
+	Hold          bool     // the operator keeps the cluster at control.MinClusterVersion
+	FirstEntries  [][]byte // see testhook.Settings
 	Connectors    string
 	Drivers       []driver.Driver
 	// Volatile is connector.Options.Volatile.
@@ -164,13 +165,12 @@ func New(c Config) (_ *Manager, err error) {
 	m.vacated = make(chan struct{})
 	m.vacate = sync.OnceFunc(func() { close(m.vacated) })
 	m.displaced = displacement{log: c.Dir.Log, done: make(chan struct{}), closeLinks: m.Close}
-	m.versions = versionKeeper{dir: c.Dir, registry: m.Registry, max: c.MaxVersion}
+	m.versions = versionKeeper{dir: c.Dir, registry: m.Registry, max: c.MaxVersion, hold: c.Hold, first: c.FirstEntries}
 	if len(c.Seeds) > 0 || c.Join != nil {
 		if m.Peers, err = newPeers(&c, m.Registry, m.linkEvent, m.versions.required); err != nil {
 			return nil, err
 		}
 		m.nodeLog.setMembers(m.Peers.named, false)
-		m.versions.founding = m.Peers.founder && m.self.id.Incarnation == 1 && c.recovered == nil
 		m.versions.peers, m.membership.self, m.membership.key = m.Peers, m.Peers.number, m.self.fingerprint
 		m.linker = linker{peers: m.Peers, membership: &m.membership, failed: func(err error) {
 			c.Dir.Log.Error("cannot link to the nodes of the registry", "err", err)
@@ -218,7 +218,7 @@ func (m *Manager) Configure(o *raftstore.HostOptions) {
 		return retired
 	}
 	o.Wanted = m.startup.wantedByPeer
-	o.Compare = func() bool { return m.Version() >= feature.ComparedReplicas }
+	o.Compare = func() bool { return wait.Closed(m.Ready()) }
 	if m.Peers != nil {
 		o.Node, o.Transport = m.Peers.number, m.Peers.links
 	}
@@ -238,6 +238,7 @@ func (m *Manager) Open(ctx context.Context, host *raftstore.Host) error {
 	} else if err := m.openSharedControl(ctx, host, &o); err != nil {
 		return err
 	}
+	m.versions.open(ctx)
 	m.Clocks.Retain(m.ClockPeers()) // before any queue opens
 	m.Replicas.rewriteBegun()
 	m.startup.list()
@@ -283,7 +284,7 @@ func (m *Manager) openOwnedControl(host *raftstore.Host) error {
 	if _, err := host.OpenOwner(registry.GroupID, m.Registry, raftstore.OwnerOptions{Create: true}); err != nil {
 		return fmt.Errorf("control log: %w", err)
 	}
-	return m.Registry.Init(context.Background(), m.c.MaxVersion)
+	return m.versions.found(context.Background())
 }
 
 func (m *Manager) reconcilerOptions() control.Options {
@@ -317,9 +318,9 @@ func (m *Manager) reconcilerOptions() control.Options {
 	return o
 }
 
-// Start starts the links and the background work. A node without seeds raises its cluster version before it returns.
+// Start starts the links and the background work.
 func (m *Manager) Start(l *endpoint.Listener) {
-	m.versions.start(m.tasks)
+	m.tasks.run(m.versions.run)
 	m.Movers.start()
 	m.expirer.start()
 	m.tasks.run(m.owners.run)
@@ -335,7 +336,13 @@ func (m *Manager) Start(l *endpoint.Listener) {
 	m.tasks.run(m.Registry.Reconcile)
 }
 
+// Ready is closed once the node knows that its cluster has control.MinClusterVersion. Until then it opens no queue,
+// changes no resource and serves no client. It needs a majority for that only once: at its first start, or at the first
+// one on the data of an earlier release.
+func (m *Manager) Ready() <-chan struct{} { return m.Registry.Allowed() }
+
 // OpenQueues returns when the replicas that the node had at its start are open, dormant, or left to the reconciler.
+// If there are any, call it only after Ready.
 func (m *Manager) OpenQueues() {
 	m.startup.allow() // requests do not wait for the summaries
 	m.startup.run(m.loadSummaries())
@@ -383,9 +390,9 @@ func (m *Manager) expedite(q *engine.Queue) {
 	}
 }
 
-// ClockPeers returns the other members, or none below feature.ClockReadings.
+// ClockPeers returns the other members.
 func (m *Manager) ClockPeers() (peers []uint64) {
-	if m.Peers == nil || m.Version() < feature.ClockReadings {
+	if m.Peers == nil {
 		return nil
 	}
 	m.Registry.Read(func(s *control.State) {
@@ -419,8 +426,12 @@ func (m *Manager) Close() {
 	}
 }
 
-// bootstrap writes the seeds into the registry of a new cluster, if this node is the first to lead.
+// bootstrap writes the seeds into the registry of a new cluster, if this node is the first to lead. The cluster has its
+// version by then.
 func (m *Manager) bootstrap(ctx context.Context) {
+	if !wait.For(ctx, m.Ready()) {
+		return
+	}
 	for {
 		changed := m.Registry.Changed()
 		l, turnover := m.Registry.Leadership()
@@ -575,8 +586,8 @@ func (m *Manager) Current(name string) (raftstore.GroupID, bool) {
 // CatchUp implements session.Queues.
 func (m *Manager) CatchUp(ctx context.Context) bool { return m.Peers == nil || m.Peers.catchUp(ctx) }
 
-// Version returns the cluster version: 1 until every member is known to support 2. It never decreases, even across a
-// restart. It takes no lock.
+// Version returns the cluster version in effect, which is at least control.MinClusterVersion; see Ready. It never
+// decreases, even across a restart. It takes no lock.
 //
 // Use it to decide what to write or send, never what to decode: another node may learn of a raise first.
 func (m *Manager) Version() uint32 { return m.versions.version() }

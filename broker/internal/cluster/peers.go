@@ -71,7 +71,7 @@ func newPeers(c *Config, r *registry.Registry, event func(peer.Event), requiredV
 	o := peer.Options{
 		Cluster: p.birth.ClusterID, Node: p.number, Fingerprint: c.Key, Disk: id.Disk, Incarnation: id.Incarnation,
 		Nonce: id.Nonce, Follows: id.Follows, RaftStreams: c.RaftStreams, Serve: p.serve,
-		Version: c.MaxVersion, RequiredVersion: requiredVersion, Replaces: p.replaces,
+		Version: c.MaxVersion, Holds: c.Hold, RequiredVersion: requiredVersion, Replaces: p.replaces,
 		Event: func(e peer.Event) {
 			p.states.record(e)
 			event(e)

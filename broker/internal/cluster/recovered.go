@@ -140,7 +140,7 @@ func (f *fence) check(err error, dir datadir.Dir, d *displacement) {
 
 // ownerRecovery returns how the owner of a queue takes its log over, or nil unless the queue is being recovered.
 func ownerRecovery(
-	dir datadir.Dir, k *control.Queue, row *control.Replica, id clusterid.ID, clusterVersion uint32, next func() uint64,
+	dir datadir.Dir, k *control.Queue, row *control.Replica, id clusterid.ID, next func() uint64,
 ) *raftstore.Recovery {
 	if k.Status.Step != control.Recovering {
 		return nil
@@ -149,7 +149,7 @@ func ownerRecovery(
 		Self: raftstore.ReplicaID(row.Replica),
 		// The index of the decision keeps the terms apart if a queue starts empty more than once.
 		SkipTerms:  raftstore.Term(control.RecoveryGap + row.Replica/control.ReplicasPerEntry - id.SkippedEntries()),
-		RecordLoss: clusterVersion >= control.WrittenVersion,
+		RecordLoss: true,
 		Done: func(last wal.Mark, discarded uint64) {
 			loss := status.LossOfAll
 			if row.Made {

@@ -15,7 +15,6 @@ import (
 	"weida/broker/wire"
 	"weida/internal/cluster/clocks"
 	"weida/internal/cluster/clusterid"
-	"weida/internal/cluster/feature"
 	"weida/raftstore"
 	"weida/wal"
 )
@@ -125,13 +124,13 @@ func (r *Replicas) openLog(k *control.Queue, row *control.Replica, earlier *engi
 	}
 	deleting := k.Metadata.DeletionTimestamp != 0
 	// The log of an exclusive queue ends with its process. The queue is then empty until the control leader deletes it.
-	temporary := k.Spec.IsExclusive() && r.version() >= feature.TemporaryLogs
+	temporary := k.Spec.IsExclusive()
 	if deleting || temporary && k.Spec.Lifetime.Exclusive.Incarnation < r.self.id.Incarnation {
 		q.StopAdmission()
 	}
 	var err error
 	if row.Owner {
-		recovery := ownerRecovery(r.dir, k, row, r.cluster, r.version(), func() uint64 { return q.Counts().In })
+		recovery := ownerRecovery(r.dir, k, row, r.cluster, func() uint64 { return q.Counts().In })
 		_, err = r.host.OpenOwner(q.ID(), engine.NewMachine(q), raftstore.OwnerOptions{
 			Create:    temporary || !row.Made && (k.Status.ObservedGeneration == 0 && !deleting || recovery != nil),
 			Temporary: temporary,

@@ -55,9 +55,6 @@ func (rt *reconcilerRuntime) Ensure(k control.Queue) (bool, error) {
 		})
 	}
 	if configure, adopted := q.SetSpec(k.Spec, deleting); !adopted {
-		if configure.Extended() && q.CheckDelivery("a policy") != nil {
-			return false, nil // the registry has the version, and this node is about to adopt it
-		}
 		return false, rt.jobs.start(uid, func(ctx context.Context) error { return rt.configure(ctx, q, &k, configure) })
 	}
 	markReady(q, &k)
@@ -172,7 +169,7 @@ func (rt *reconcilerRuntime) Group(k control.Queue) (control.Group, error) {
 		return control.Group{}, errNotOpen
 	}
 	if d, ok := rt.replicas.openDivergence(q); ok {
-		if err := aheadOfBlackout(&k, rt.self.replica(&k), rt.replicas.version()); err != nil {
+		if err := aheadOfBlackout(&k, rt.self.replica(&k)); err != nil {
 			return control.Group{}, err
 		}
 		err := rt.jobs.start(d.Group, func(context.Context) error { return rt.replicas.closeDiverged(q, d) })

@@ -9,7 +9,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/internal/datadir"
 	"weida/broker/internal/registry"
-	"weida/internal/cluster/feature"
+	"weida/internal/host/wait"
 )
 
 // membersFile lists the members as JSON, followed by a digest. A node that has lost its control log finds the others
@@ -72,11 +72,13 @@ func (s *storedMembers) run(ctx context.Context, r *registry.Registry, m *member
 	if s.list == nil && !s.damaged {
 		s.list = membersOf(named)
 	}
+	if !wait.For(ctx, r.Allowed()) { // an earlier release would quarantine the file
+		return
+	}
 	for {
-		changed, version := r.Changed(), uint32(0)
-		r.Read(func(state *control.State) { version = state.ClusterVersion() })
+		changed := r.Changed()
 		var again <-chan time.Time
-		if list := membersOf(m.latest()); version >= feature.StoredMembers && len(list) > 0 && !slices.Equal(list, s.list) {
+		if list := membersOf(m.latest()); len(list) > 0 && !slices.Equal(list, s.list) {
 			if err := s.write(list); err != nil {
 				s.dir.Log.Warn("the list of members is not stored yet", "file", membersFile, "err", err)
 				changed, again = nil, time.After(membersRetry)

@@ -10,7 +10,6 @@ import (
 	"weida/broker/control"
 	"weida/broker/internal/datadir"
 	"weida/broker/internal/registry"
-	"weida/internal/cluster/feature"
 	"weida/raftstore"
 )
 
@@ -21,27 +20,42 @@ const versionFile = "cluster-version"
 // raiseRetry is the wait after a raise or a write of versionFile has failed.
 const raiseRetry = time.Second
 
-// versionKeeper raises the cluster version on the control leader, and puts a raise into effect on every node. In its
-// fields, zero means version 1.
+// versionKeeper raises the cluster version on the control leader, and puts a raise into effect on every node.
 type versionKeeper struct {
 	dir      datadir.Dir
 	registry *registry.Registry
-	peers    *Peers // nil without seeds
-	max      uint32 // the highest version that this node supports
-	founding bool   // this is the first start of a seed
+	peers    *Peers   // nil without seeds
+	max      uint32   // the highest version that this node supports
+	hold     bool     // see Config.Hold
+	first    [][]byte // see Config.FirstEntries
 
-	current  atomic.Uint32 // durable on this node; new formats may be used
+	current  atomic.Uint32 // durable on this node; 0 until it is at least control.MinClusterVersion
 	proposed atomic.Uint32 // by this node as control leader, and possibly in the log
 	stored   uint32        // in versionFile; 0 if the file is absent or damaged
 	waiters  versionWaiters
 	reports  versionWaiters // of ReportVersion
 }
 
-func (k *versionKeeper) version() uint32 { return max(k.current.Load(), control.FirstClusterVersion) }
+func (k *versionKeeper) version() uint32 { return max(k.current.Load(), control.MinClusterVersion) }
 
 // required is the version that a peer must support to be linked.
 func (k *versionKeeper) required() uint32 {
-	return max(k.current.Load(), k.registry.AppliedClusterVersion(), k.proposed.Load())
+	return max(k.version(), k.registry.AppliedClusterVersion(), k.proposed.Load())
+}
+
+// use puts a version into effect, and reports whether it is new. It ignores one at which this build does not serve.
+func (k *versionKeeper) use(version uint32) bool {
+	if version < control.MinClusterVersion || version <= k.current.Load() {
+		return false
+	}
+	if k.current.Swap(version) == 0 {
+		k.registry.AllowChanges()
+	}
+	if k.hold && version > control.MinClusterVersion {
+		k.dir.Log.Warn("the hold of the cluster version has no effect, because the version has risen already; the "+
+			"previous release cannot open this data", "version", version)
+	}
+	return true
 }
 
 // load reads versionFile before the node speaks to any peer. A damaged file is written again from the control log.
@@ -59,18 +73,45 @@ func (k *versionKeeper) load() error {
 	if !repair {
 		k.stored = uint32(version)
 	}
-	k.current.Store(uint32(version))
+	k.use(uint32(version))
 	return nil
 }
 
-// start adopts the version of the replayed control log and keeps it up to date in the background. A node without seeds
-// raises its version before start returns.
-func (k *versionKeeper) start(t *tasks) {
-	if done, _ := k.step(t.ctx, k.peers == nil); !done { // run repeats a step that failed, and logs the error
-		t.run(k.run)
+// found writes the first entry of a node without seeds, unless its log has one. That entry sets the cluster version.
+func (k *versionKeeper) found(ctx context.Context) error {
+	if k.registry.Group().Status().Marks.Committed > 0 {
+		return nil
+	}
+	if len(k.first) > 0 {
+		return k.writeFirst(ctx)
+	}
+	_, err := k.registry.ProposeLocal(ctx, control.Command{Raise: &control.Raise{To: k.ownLimit()}}.Append(nil))
+	return err
+}
+
+// writeFirst begins the log of a new cluster with Config.FirstEntries.
+func (k *versionKeeper) writeFirst(ctx context.Context) error {
+	for _, command := range k.first {
+		res, err := k.registry.ProposeLocal(ctx, command)
+		if err != nil {
+			return err
+		}
+		if res.Err != nil {
+			return res.Err
+		}
+	}
+	return nil
+}
+
+// open adopts the version of the replayed control log. A node without seeds raises it first.
+func (k *versionKeeper) open(ctx context.Context) {
+	_, _ = k.step(ctx, k.peers == nil) // run repeats a step that failed, and logs the error
+	if k.current.Load() == 0 && k.registry.Copy().Version > 0 {
+		k.dir.Log.Info("this node serves once a majority of its cluster runs this build")
 	}
 }
 
+// run keeps the version up to date, until it cannot rise any further.
 func (k *versionKeeper) run(ctx context.Context) {
 	var logged string
 	for {
@@ -103,20 +144,19 @@ func (k *versionKeeper) step(ctx context.Context, propose bool) (done bool, err 
 		err = k.raise(ctx)
 	}
 	err = errors.Join(err, k.adopt())
-	return err == nil && k.version() == k.max, err
+	return err == nil && k.current.Load() == k.max, err
 }
 
 // adopt puts the registry's version into effect once it is durable.
 func (k *versionKeeper) adopt() (err error) {
-	version := max(k.version(), k.registry.DurableClusterVersion())
-	if k.peers != nil && version > max(k.stored, control.FirstClusterVersion) {
+	version := max(k.current.Load(), k.registry.DurableClusterVersion())
+	if k.peers != nil && version > k.stored && version >= control.MinClusterVersion {
 		k.peers.links.DropOutdated()
 		if err = k.dir.Write(versionFile, encodeNumber(uint64(version))); err == nil {
 			k.stored = version
 		}
 	}
-	if version > k.version() { // even if the file was not written: the raise is committed
-		k.current.Store(version)
+	if k.use(version) { // even if the file was not written: the raise is committed
 		k.dir.Log.Info("cluster version in effect", "version", version)
 	}
 	return err
@@ -127,18 +167,17 @@ func (k *versionKeeper) adopt() (err error) {
 // Older peers are refused from before the proposal. A node that is added meanwhile is either seen by the second check,
 // or enters the control group after the raise and is linked only if it supports the version.
 func (k *versionKeeper) raise(ctx context.Context) error {
-	to := k.target()
-	if to == 0 {
+	raise := k.target()
+	if raise.To == 0 {
 		return nil
 	}
-	before := k.proposed.Swap(max(to, k.proposed.Load()))
+	before := k.proposed.Swap(max(raise.To, k.proposed.Load()))
 	if k.peers != nil {
 		k.peers.links.DropOutdated()
 	}
 	err := registry.ErrNotLeader
-	if k.target() >= to {
-		raise := control.Raise{To: to, New: k.founding && to >= feature.Placement}
-		_, err = k.registry.ProposeLocal(ctx, control.Command{Raise: &raise}.Append(nil))
+	if k.target().To >= raise.To {
+		err = k.propose(ctx, raise)
 	}
 	if errors.Is(err, registry.ErrNotLeader) { // the raise is in no log
 		k.proposed.Store(before)
@@ -147,21 +186,60 @@ func (k *versionKeeper) raise(ctx context.Context) error {
 	return err
 }
 
-// target returns the highest version that every node supports. It returns 0 unless this node leads the control group,
-// and the cluster is below that version. A node that is down holds the version back, because it may come back with an
-// older build.
-func (k *versionKeeper) target() uint32 {
-	var from uint32
-	var nodes []control.Node
-	leads := k.registry.ReadAsLeader(func(s *control.State) { from, nodes = s.ClusterVersion(), s.Nodes() })
-	to := k.max
-	for i := range nodes {
-		if id := raftstore.NodeID(nodes[i].Number()); k.peers != nil && id != k.peers.number {
-			to = min(to, k.peers.links.Version(id))
+func (k *versionKeeper) propose(ctx context.Context, raise control.Raise) error {
+	if raise.New {
+		if err := k.writeFirst(ctx); err != nil {
+			return err
 		}
 	}
-	if !leads || to <= from || k.peers != nil && len(nodes) == 0 {
-		return 0
+	_, err := k.registry.ProposeLocal(ctx, control.Command{Raise: &raise}.Append(nil))
+	return err
+}
+
+// target returns the raise that is due. Its version is 0 if there is none, or another node leads the control group.
+//
+// A member that is down keeps the cluster at control.MinClusterVersion, because it may come back with the previous
+// release or with a hold. It cannot keep it lower, because an older build is refused in any case. A new cluster has no
+// members yet, and does not wait for the seeds that are down.
+func (k *versionKeeper) target() control.Raise {
+	var from uint32
+	var nodes []control.Node
+	if !k.registry.ReadAsLeader(func(s *control.State) { from, nodes = s.ClusterVersion(), s.Nodes() }) {
+		return control.Raise{}
 	}
-	return to
+	raise := control.Raise{To: k.ownLimit()}
+	if k.peers != nil {
+		raise.New = len(nodes) == 0 && from < control.MinClusterVersion
+		if len(nodes) == 0 {
+			nodes = k.peers.named
+		}
+		for i := range nodes {
+			id := raftstore.NodeID(nodes[i].Number())
+			limit, linked := k.limitOf(id)
+			if id != k.peers.number && (linked || !raise.New) {
+				raise.To = min(raise.To, limit)
+			}
+		}
+	}
+	if raise.To <= from {
+		return control.Raise{}
+	}
+	return raise
+}
+
+// ownLimit returns the highest version to which this node lets the cluster rise.
+func (k *versionKeeper) ownLimit() uint32 {
+	if k.hold {
+		return control.MinClusterVersion
+	}
+	return k.max
+}
+
+// limitOf is ownLimit for another node.
+func (k *versionKeeper) limitOf(id raftstore.NodeID) (limit uint32, linked bool) {
+	supported, holds := k.peers.links.Version(id)
+	if holds || supported == 0 {
+		return control.MinClusterVersion, supported != 0
+	}
+	return supported, true
 }

@@ -36,8 +36,8 @@ func (w *versionWaiters) deadline(wait time.Duration) time.Time {
 	return w.began.Add(wait)
 }
 
-// AwaitVersion reports whether a cluster version is in effect on this node. A new cluster raises its version just after
-// its start, so AwaitVersion waits briefly unless a node is known not to support the version.
+// AwaitVersion reports whether a cluster version is in effect on this node. Another node may learn of a raise
+// first, so AwaitVersion waits briefly unless a node is known to hold the version back.
 func (m *Manager) AwaitVersion(ctx context.Context, version uint32) bool {
 	return m.versions.await(ctx, version, &m.versions.waiters, versionWait)
 }
@@ -57,11 +57,11 @@ func (k *versionKeeper) await(ctx context.Context, version uint32, w *versionWai
 	return k.version() >= version
 }
 
-// mayReach reports whether this node and all that are linked to it support a version.
+// mayReach reports whether this node and all that are linked to it allow a version.
 func (k *versionKeeper) mayReach(version uint32) bool {
-	older := func(id raftstore.NodeID) bool {
-		supported := k.peers.links.Version(id)
-		return supported != 0 && supported < version
+	holdsBack := func(id raftstore.NodeID) bool {
+		limit, linked := k.limitOf(id)
+		return linked && limit < version
 	}
-	return k.max >= version && (k.peers == nil || !slices.ContainsFunc(k.peers.others(), older))
+	return k.ownLimit() >= version && (k.peers == nil || !slices.ContainsFunc(k.peers.others(), holdsBack))
 }

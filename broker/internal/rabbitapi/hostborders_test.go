@@ -2,16 +2,17 @@ package rabbitapi_test
 
 import (
 	"fmt"
+	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
-	"weida/broker"
 	"weida/broker/control"
 	"weida/internal/admin/definitions"
-	"weida/internal/cluster/feature"
+	"weida/internal/rabbitspec"
 	"weida/internal/testbed/virtual"
 	"weida/internal/testhook"
 )
@@ -241,22 +242,22 @@ func TestDeletionKeepsMessagesWhoseArgumentsAreUnknown(t *testing.T) {
 			"x-quorum-initial-group-size": 3,
 		}
 		app := r.connect("root", "/")
-		for name, n := range map[string]int{"put": 1, "purged": 1, "empty": 0} {
-			app.fill(name, n, declared)
+		for _, name := range []string{"put", "purged", "empty"} {
+			app.fill(name, 0, declared)
 		}
 		r.applyQueue("imported", control.QueueSpec{
 			Delivery: control.DeliveryPolicy{MaxLength: 5}, AcceptedArguments: "x-max-length=1000",
 		})
 		r.Check(app.conn.Close())
-		testhook.Of(&r.Configs[0]).VersionLimit = 0
-		r.Restart(0)
-		r.Until("the version is raised", func() bool { return r.Nodes[0].Registry().ClusterVersion >= feature.Definitions })
+		r.refoundAtVersion10()
+		app = r.connect("root", "/")
+		app.publish("put", 1)
+		app.publish("purged", 1)
 		r.connect("root", "/").fill("new", 1, declared)
 
 		r.ask("root", "GET queues/%2F/imported").has(200, `"x-max-length":1000`, `{"max-length":5}`)
 		r.ask("root", "GET queues/%2F/put?columns=arguments").is(
-			`{"arguments":{"own":7,"x-delivery-limit":-1,"x-overflow":"drop-head","x-queue-mode":"lazy",` +
-				`"x-queue-type":"quorum"}}`)
+			`{"arguments":{"own":7,"x-queue-mode":"lazy","x-queue-type":"quorum"}}`)
 		const arguments = `"arguments":{"own":7,"x-delivery-limit":-1,"x-overflow":"drop-head","x-queue-mode":"lazy",` +
 			`"x-queue-type":"quorum","x-quorum-initial-group-size":3}}`
 		r.ask("root", "GET queues/%2F/new?columns=arguments").is("{" + arguments)
@@ -268,5 +269,22 @@ func TestDeletionKeepsMessagesWhoseArgumentsAreUnknown(t *testing.T) {
 		for _, name := range []string{"put", "purged", "empty", "new"} {
 			r.ask("root", "DELETE queues/%2F/"+name).has(204)
 		}
-	}, func(c *broker.Config) { testhook.Of(c).VersionLimit = feature.Definitions - 1 })
+	})
+}
+
+// refoundAtVersion10 replaces the node with one whose queues were created at cluster version 10, without a record of
+// the arguments that their specs do not show.
+func (r rig) refoundAtVersion10() {
+	marked := regexp.MustCompile(rabbitspec.DeclaredMark + `[\w=-]+(, )?`)
+	entries := [][]byte{control.Command{Raise: &control.Raise{To: 10}}.Append(nil)}
+	for _, q := range r.Any().Registry().Queues {
+		q.Spec.AcceptedArguments = marked.ReplaceAllString(q.Spec.AcceptedArguments, "")
+		m := control.Mutation{Verb: control.Apply, Kind: control.KindQueue, Name: q.Metadata.Name, Queue: &q.Spec, At: 1}
+		entries = append(entries, control.Command{Mutation: &m}.Append(nil))
+	}
+	r.Stop(0)
+	r.Configs[0].Dir = filepath.Join(r.T.TempDir(), "refounded")
+	testhook.Of(&r.Configs[0]).FirstEntries = entries
+	r.Start(0)
+	r.addClient("root", control.ClientSpec{Role: "admin"})
 }

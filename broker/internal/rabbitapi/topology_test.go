@@ -10,11 +10,8 @@ import (
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
-	"weida/broker"
 	"weida/broker/control"
 	"weida/internal/admin/adminclient"
-	"weida/internal/cluster/feature"
-	"weida/internal/testhook"
 )
 
 func (r rig) queueNamed(name string) control.Queue {
@@ -352,20 +349,6 @@ func TestDefaultsDoNotUndoAPolicy(t *testing.T) {
 		r.do("DELETE policies/%2F/p")
 		r.wantDelivery("a", control.DeliveryPolicy{MaxLength: 5})
 	})
-}
-
-func TestChangesNeedTheirClusterVersion(t *testing.T) {
-	run(t, 1, func(r rig) {
-		r.connect("root", "/").fill("q", 1, nil)
-		r.unchanged(func() {
-			for _, line := range []string{
-				"PUT queues/%2F/q", "DELETE queues/%2F/q", "PUT exchanges/%2F/e", "PUT policies/%2F/p", "POST definitions",
-			} {
-				r.ask("root", line).has(400, "cluster version 11")
-			}
-		})
-		r.ask("root", "DELETE queues/%2F/q/contents").has(204)
-	}, func(c *broker.Config) { testhook.Of(c).VersionLimit = feature.Definitions - 1 })
 }
 
 func TestBelowVersion12PolicyCutsNoHistoryAndDeletesNoBacklog(t *testing.T) {

@@ -102,6 +102,22 @@ func DecodeSurvey(b []byte) (*Survey, error) {
 	return &f.Survey, nil
 }
 
+// StoredRegistry returns the registry at the end of a directory's control log. It changes nothing. ok is false if the
+// directory has no sound one.
+func StoredRegistry(dir datadir.Dir, id *endpoint.Identity) (state *control.State, ok bool) {
+	in, err := wal.InspectStore(dir.FS, dir.Path)
+	if err != nil {
+		return nil, false
+	}
+	in.Groups = slices.DeleteFunc(in.Groups, func(g raftstore.GroupID) bool { return g != registry.GroupID })
+	s, err := takeSurvey(dir, &in, id)
+	if err != nil || s.Registry == nil {
+		return nil, false
+	}
+	state, err = s.registry()
+	return state, err == nil
+}
+
 // takeSurvey reads a locked data directory, including every live body. It changes nothing.
 func takeSurvey(dir datadir.Dir, in *wal.Inspection, id *endpoint.Identity) (*Survey, error) {
 	key, err := keyOf(dir, id)

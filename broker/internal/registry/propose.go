@@ -7,6 +7,7 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/wire"
+	"weida/internal/host/wait"
 	"weida/raftstore"
 )
 
@@ -35,26 +36,27 @@ func Indeterminate(detail string) error {
 // Forwarder sends an encoded command to another node. It returns ErrNotLeader if that node does not lead either.
 type Forwarder func(ctx context.Context, leader raftstore.NodeID, command []byte) (control.Result, error)
 
-// Init writes the first entry of a node without seeds, unless the log has one. That entry sets the cluster version.
-func (r *Registry) Init(ctx context.Context, version uint32) error {
-	if r.group.Status().Marks.Committed > 0 {
+// AwaitAllowed waits for AllowChanges, for at most LeaderTimeout. Its error says why the node does not serve yet.
+func (r *Registry) AwaitAllowed(ctx context.Context) *wire.Error {
+	if wait.Closed(r.allowed) {
 		return nil
 	}
-	first := genesis
-	if version > control.FirstClusterVersion {
-		first = control.Command{Raise: &control.Raise{To: version}}.Append(nil)
+	ctx, cancel := context.WithTimeout(ctx, LeaderTimeout)
+	defer cancel()
+	if wait.For(ctx, r.allowed) {
+		return nil
 	}
-	_, err := r.propose(ctx, first)
-	return err
+	return &wire.Error{Code: wire.NotReady, Detail: "This node is new or has the data of an earlier release, and has " +
+		"not reached a majority of its cluster yet. Start the other nodes with this build"}
 }
 
 // Propose puts a command into the control log, through whichever node leads, and waits until it is applied and
 // durable. If the state refuses the command, the result says so. An error is NotCommitted or Indeterminate.
 func (r *Registry) Propose(ctx context.Context, c control.Command) (control.Result, error) {
-	return r.propose(ctx, c.Append(nil))
-}
-
-func (r *Registry) propose(ctx context.Context, command []byte) (control.Result, error) {
+	if err := r.AwaitAllowed(ctx); err != nil {
+		return control.Result{}, NotCommitted(err.Detail)
+	}
+	command := c.Append(nil)
 	// Neither an attempt nor a pause of this process counts towards LeaderTimeout. One pause cannot use up
 	// attemptsTimeout either.
 	var waited, spent time.Duration

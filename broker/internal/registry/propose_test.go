@@ -24,6 +24,7 @@ func (idleGroup) Propose(*raftstore.Batch) error { return nil }
 func formerLeader(t *testing.T) (*Registry, *change) {
 	t.Helper()
 	r := New(slog.New(slog.DiscardHandler))
+	r.AllowChanges()
 	r.Attach(idleGroup{})
 	r.Role(raftstore.LeaderRole, 2, raftstore.Leader{Replica: 1, Node: 1})
 	c := &change{command: control.Command{Mutation: &control.Mutation{
@@ -123,6 +124,7 @@ func TestProposeEndsWhileLeadersKeepChanging(t *testing.T) {
 	for each, want := range map[time.Duration]raftstore.Term{time.Second: 20, time.Hour: 2} {
 		synctest.Test(t, func(t *testing.T) {
 			r, attempts := New(slog.New(slog.DiscardHandler)), raftstore.Term(0)
+			r.AllowChanges()
 			elect := func() { r.Role(raftstore.Follower, attempts+1, raftstore.Leader{Replica: 2, Node: 2}) }
 			r.Connect(func(context.Context, raftstore.NodeID, []byte) (control.Result, error) {
 				if attempts++; attempts > want {
@@ -133,7 +135,7 @@ func TestProposeEndsWhileLeadersKeepChanging(t *testing.T) {
 				return control.Result{}, ErrNotLeader
 			}, nil)
 			elect()
-			_, err := r.propose(t.Context(), genesis)
+			_, err := r.Propose(t.Context(), control.Command{Raise: &control.Raise{To: 2}})
 			if e, ok := errors.AsType[*wire.Error](err); !ok || e.Code != wire.NotCommitted || attempts != want {
 				t.Errorf("after %d attempts of %v: %v", attempts, each, err)
 			}

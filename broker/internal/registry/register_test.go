@@ -28,6 +28,7 @@ func TestRegisterRefusedWithoutAnEntry(t *testing.T) {
 	t.Parallel()
 	forwarded := make(chan struct{})
 	r := New(slog.New(slog.DiscardHandler))
+	r.AllowChanges()
 	r.Connect(func(ctx context.Context, _ raftstore.NodeID, _ []byte) (control.Result, error) {
 		select {
 		case forwarded <- struct{}{}:

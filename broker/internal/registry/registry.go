@@ -40,6 +40,7 @@ type Registry struct {
 	wakeup         chan struct{} // capacity 1; the reconciler may have work
 	clusterVersion atomic.Uint32 // of state
 	started        time.Time
+	allowed        chan struct{} // closed by AllowChanges
 
 	// Set by Connect; nil on a node without seeds.
 	forward Forwarder
@@ -84,6 +85,7 @@ func New(log *slog.Logger) *Registry {
 	return &Registry{
 		log: log, wakeup: make(chan struct{}, 1), state: control.NewState(), started: time.Now(),
 		changed: make(chan struct{}), turnover: make(chan struct{}), stale: make(chan struct{}),
+		allowed: make(chan struct{}),
 	}
 }
 
@@ -92,6 +94,16 @@ func New(log *slog.Logger) *Registry {
 func (r *Registry) Connect(forward Forwarder, observe func(*control.State)) {
 	r.forward, r.observe = forward, observe
 }
+
+// AllowChanges says that the cluster is known to have control.MinClusterVersion. Until then the reconciler does nothing,
+// and Propose waits. It must be called at most once.
+func (r *Registry) AllowChanges() {
+	close(r.allowed)
+	r.signal()
+}
+
+// Allowed returns a channel that AllowChanges closes.
+func (r *Registry) Allowed() <-chan struct{} { return r.allowed }
 
 // Reset empties the registry before another log is replayed into it.
 func (r *Registry) Reset() {
@@ -274,7 +286,7 @@ func (r *Registry) SetReconciler(rec *control.Reconciler) {
 	if r.leadership.Leads {
 		rec.Lead(r.state)
 	}
-	if r.applied <= r.durable {
+	if r.applied <= r.durable && wait.Closed(r.allowed) {
 		rec.Step(r.now(), r.state) // the node registers itself before it serves any request
 	}
 	r.signal()
@@ -310,13 +322,16 @@ func (r *Registry) step() int64 {
 	if r.applied > r.durable || r.reconciler == nil {
 		return control.Idle // Moved signals when the state is durable
 	}
-	wait := r.reconciler.Step(now, r.state)
+	next := int64(control.Idle)
+	if wait.Closed(r.allowed) {
+		next = r.reconciler.Step(now, r.state)
+	}
 	if r.observe != nil && r.observed != r.state.Version() {
 		r.observed = r.state.Version()
 		r.observe(r.state)
 	}
 	broadcast(&r.changed)
-	return wait
+	return next
 }
 
 // Wake tells the reconciler that something about a resource has changed.

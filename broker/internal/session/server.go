@@ -49,6 +49,10 @@ type Options struct {
 	ClusterVersion func() uint32
 	// AwaitVersion waits briefly if the cluster is about to reach a version.
 	AwaitVersion func(context.Context, uint32) bool
+	// Ready is closed once the node may serve clients. AwaitReady waits briefly for that, and says why it has failed.
+	// If both are nil, the node serves at once.
+	Ready      <-chan struct{}
+	AwaitReady func(context.Context) *wire.Error
 	// InlineBodies counts the small messages that the node has written. Large bodies are paced while it rises. If it is
 	// nil, they are never paced.
 	InlineBodies func() uint64
@@ -137,14 +141,30 @@ func (s *Server) Start(l *endpoint.Listener, takePeer func(*endpoint.Conn) bool)
 				return
 			}
 			if !takePeer(conn) {
-				s.accept(transport.QUIC(conn))
+				s.acceptWhenReady(transport.QUIC(conn))
 			}
 		}
 	})
 }
 
-// Dial implements transport.Dialer. It waits for Start. The connection acts as Options.Shared, and may act for any
-// client, like that of a node.
+// acceptWhenReady does not block, because the node needs the connections of other nodes to become ready.
+func (s *Server) acceptWhenReady(conn transport.Conn) {
+	if s.o.Ready == nil || wait.Closed(s.o.Ready) {
+		s.accept(conn)
+		return
+	}
+	s.served.Go(func() {
+		if why := s.o.AwaitReady(s.work); why != nil {
+			s.counters.refused(why.Code)
+			conn.Refuse(uint64(why.Code), why.Detail)
+			return
+		}
+		s.accept(conn)
+	})
+}
+
+// Dial implements transport.Dialer. It waits for Start and Options.Ready. The connection acts as Options.Shared, and
+// may act for any client, like that of a node.
 func (s *Server) Dial(ctx context.Context) (transport.Conn, error) {
 	client, node := memconn.Pair(s.o.Identity.Fingerprint())
 	select {
@@ -160,6 +180,9 @@ func (s *Server) Dial(ctx context.Context) (transport.Conn, error) {
 var errStopped = errors.New("the node is stopping")
 
 func (s *Server) acceptInProcess() {
+	if s.o.Ready != nil && !wait.For(s.work, s.o.Ready) {
+		return
+	}
 	for {
 		select {
 		case conn := <-s.dialed:

@@ -6,14 +6,12 @@ import (
 	"testing"
 	"time"
 
-	"weida/broker"
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/internal/activity"
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
 	"weida/internal/admin/status"
-	"weida/internal/cluster/feature"
 	"weida/internal/testbed/inprocess"
 	"weida/internal/testbed/virtual"
 )
@@ -63,20 +61,6 @@ func TestActivityIsRecordedAndAStalledQueueIsNamed(t *testing.T) {
 				t.Errorf("the queue is stalled after a settle: %+v", l)
 			}
 			break
-		}
-	})
-}
-
-func TestActivityAsksNoOlderNode(t *testing.T) {
-	t.Parallel()
-	virtual.Test(t, func(t *testing.T) {
-		c := inprocess.Start(t, 3, inprocess.AdminPort, func(c *broker.Config) {
-			rig.SupportVersion(c, feature.Activity-1)
-		})
-		c.MakeQueue("jobs", control.QueueSpec{})
-		time.Sleep(3 * activity.Step)
-		if a := rig.GetFrom[status.Activity](c, 0, "/v1/activity"); len(a.Points) != 0 {
-			t.Errorf("got %+v", a)
 		}
 	})
 }

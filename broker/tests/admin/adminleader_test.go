@@ -74,15 +74,3 @@ func TestUsersAreListedAndEndedThroughAnyNode(t *testing.T) {
 		}
 	})
 }
-
-func TestUsersNeedTheDeliveryVersion(t *testing.T) {
-	t.Parallel()
-	virtual.Test(t, func(t *testing.T) {
-		r := rig.NewCluster(t, 1, inprocess.AdminPort, rig.AtVersion(control.DeliveryVersion-1))
-		r.MakeQueue("q", control.QueueSpec{})
-		status, body := r.Request(0, "DELETE", "/v1/queues/q/subscriptions?idle=1s", "")
-		if status != http.StatusConflict || !strings.Contains(body, "needs_upgrade") {
-			t.Errorf("%d %s", status, body)
-		}
-	})
-}

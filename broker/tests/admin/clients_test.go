@@ -10,7 +10,6 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/control"
-	"weida/broker/endpoint"
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
 	"weida/internal/admin/status"
@@ -168,16 +167,15 @@ func TestClientsAfterRestart(t *testing.T) {
 	})
 }
 
-// A client is refused with a key that is malformed or in the trust list, and before the cluster has version 4.
+// A client is refused with a key that is malformed or in the trust list.
 func TestClientsThatAreRefused(t *testing.T) {
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
-		r := rig.NewCluster(t, 1, inprocess.Seedless, rig.AtVersion(3))
+		r := rig.NewCluster(t, 1, inprocess.Seedless)
 		r.Until("the node has made its last entry", func() bool { return len(r.Any().Registry().Nodes) > 0 })
 		for key, want := range map[string]string{
-			"sha256:12":                     "is not a fingerprint",
-			r.Key.Fingerprint().String():    "trust list",
-			endpoint.Fingerprint{}.String(): "need cluster version 4",
+			"sha256:12":                  "is not a fingerprint",
+			r.Key.Fingerprint().String(): "trust list",
 		} {
 			before := r.Any().Registry().Version
 			res, err := r.Any().Mutate(r.Ctx, control.Mutation{

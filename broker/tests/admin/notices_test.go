@@ -14,7 +14,6 @@ import (
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
 	"weida/internal/admin/status"
-	"weida/internal/cluster/feature"
 	"weida/internal/testbed/inprocess"
 	"weida/internal/testbed/virtual"
 )
@@ -117,16 +116,12 @@ func TestNoticesEndAndDoNotReturnWithARestart(t *testing.T) {
 	})
 }
 
-func TestNoticesOutliveALeaderAndAskNoOlderNode(t *testing.T) {
+func TestNoticesOutliveALeader(t *testing.T) {
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
-		c, ch := startShop(t, 3, rig.AtVersion(feature.ReportedRefusals-1))
+		c, ch := startShop(t, 3)
 		c.MakeQueue("shop/jobs", control.QueueSpec{Replicas: 3, Delivery: control.DeliveryPolicy{MaxLength: 5}})
-		c.MakeQueue("shop/size", control.QueueSpec{
-			Limits: control.QueueLimits{MessageBytes: 99}, Placement: control.PlacementSpec{Nodes: []string{"n2"}},
-		})
 		publishSix(c, ch, "jobs")
-		publishSix(c, ch, "size")
 		for _, leader := range []string{"n1", "n2"} {
 			time.Sleep(2 * time.Second)
 			_, err := c.Admin(0).TransferLeader(c.Ctx, "queue/shop/jobs", leader, false)
@@ -134,7 +129,6 @@ func TestNoticesOutliveALeaderAndAskNoOlderNode(t *testing.T) {
 			time.Sleep(2 * time.Second)
 			rig.WantNotices(c, "shop/jobs", "AtMaxLength Dropped", "(1 recently")
 		}
-		rig.WantNotices(c, "shop/size", "", "")
 	})
 }
 

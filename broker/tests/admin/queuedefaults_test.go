@@ -13,9 +13,7 @@ import (
 	"weida/broker"
 	"weida/broker/control"
 	"weida/broker/tests/internal/rig"
-	"weida/broker/wire"
 	"weida/internal/admin/adminclient"
-	"weida/internal/cluster/feature"
 	"weida/internal/testbed/inprocess"
 	"weida/internal/testbed/virtual"
 )
@@ -45,7 +43,7 @@ func (b *auditBuffer) has(text string) bool {
 	return strings.Contains(b.text.String(), text)
 }
 
-// The application has no permission on the dead-letter queue, and the cluster is upgraded while it runs.
+// The application has no permission on the dead-letter queue.
 func TestDeclaresTakeDefaultsAndStillMatch(t *testing.T) {
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
@@ -53,9 +51,6 @@ func TestDeclaresTakeDefaultsAndStillMatch(t *testing.T) {
 		c := inprocess.Start(t, 3, inprocess.AdminPort, func(c *broker.Config) {
 			c.AMQP = broker.AMQPListener{Listen: "127.0.0.1:0", Declare: "admin"}
 			c.Log = slog.New(slog.NewTextHandler(&log, nil))
-			if c.Name == "n3" {
-				rig.SupportVersion(c, feature.QueueDefaults-1)
-			}
 		})
 		token, all := control.TokenPrefix+strings.Repeat("A", 26), []string{"shop/*"}
 		c.Change(control.Mutation{Verb: control.Apply, Kind: control.KindClient, Name: "app", Client: &control.ClientSpec{
@@ -78,14 +73,9 @@ func TestDeclaresTakeDefaultsAndStillMatch(t *testing.T) {
 			_, err := c.Admin(0).Apply(c.Ctx, shopDefaults(attempts), adminclient.ChangeOptions{})
 			return err
 		}
-		if err := set(1); !adminclient.HasCode(err, wire.Unsafe) || !strings.Contains(err.Error(), "cluster version 9") {
-			t.Fatalf("with an older member, defaults get: %v", err)
-		}
-		declare("old", unlimited, 0)
+		declare("old", nil, 0)
 
-		rig.SupportVersion(&c.Configs[2], rig.Newest)
-		c.Restart(2)
-		c.Until("the version rises", func() bool { return set(1) == nil })
+		c.Check(set(1))
 		declare("jobs", nil, 1)
 		declare("expiring", amqp091.Table{"x-expires": 3_600_000}, 1)
 		declare("patient", unlimited, 0)
@@ -110,7 +100,7 @@ func TestDeclaresTakeDefaultsAndStillMatch(t *testing.T) {
 		})
 		declare("jobs", nil, 2)
 		declare("expiring", amqp091.Table{"x-expires": 3_600_000}, 2)
-		declare("old", unlimited, 2)
+		declare("old", nil, 2)
 		declare("patient", unlimited, 0)
 		declare("own", amqp091.Table{"x-delivery-limit": 6}, 7)
 		if _, err := ch.QueueDeclare("jobs", true, false, false, false, amqp091.Table{"x-delivery-limit": 9}); err == nil {

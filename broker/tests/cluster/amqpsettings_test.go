@@ -7,6 +7,7 @@ import (
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"weida/broker"
+	"weida/broker/control"
 	"weida/broker/tests/internal/rig"
 	"weida/internal/testbed/inprocess"
 	"weida/internal/testbed/virtual"
@@ -41,20 +42,20 @@ func TestUpgradedClusterKeepsOneHolderAfterACancel(t *testing.T) {
 	})
 }
 
-// checkUpgradeSetting checks that a cluster from version 8 behaves as RabbitMQ only at version 9, and only with the
-// value current of a setting. likeRabbitMQ gets a queue with a single active consumer and two messages.
+// checkUpgradeSetting checks that a cluster from version 8 behaves as RabbitMQ only with the value current of a
+// setting. likeRabbitMQ gets a queue with a single active consumer and two messages.
 func checkUpgradeSetting(t *testing.T, set func(*broker.AMQPListener, string), current, former string,
 	likeRabbitMQ func(c *inprocess.Cluster, ch *amqp091.Channel, queue string) bool,
 ) {
 	virtual.Test(t, func(t *testing.T) {
-		listen := func(version uint32, value string) inprocess.Option {
+		listen := func(value string) inprocess.Option {
 			return func(c *broker.Config) {
 				c.AMQP = broker.AMQPListener{Listen: "127.0.0.1:0", Declare: "admin", Guest: true}
 				set(&c.AMQP, value)
-				rig.SupportVersion(c, version)
 			}
 		}
-		c := inprocess.Start(t, 1, listen(8, current))
+		c := inprocess.Start(t, 1, rig.FoundedAt(8), listen(""))
+		c.MakeQueue("first", control.QueueSpec{})
 		try := func(queue string) bool {
 			conn := rig.DialGuest(c, 0)
 			defer conn.Close()
@@ -67,13 +68,9 @@ func checkUpgradeSetting(t *testing.T, set func(*broker.AMQPListener, string), c
 			}
 			return likeRabbitMQ(c, ch, queue)
 		}
-		if try("old") {
-			t.Error("the setting has an effect at version 8")
-		}
 		for _, value := range []string{"", current, former} {
-			listen(rig.Newest, value)(&c.Configs[0])
+			listen(value)(&c.Configs[0])
 			c.Restart(0)
-			c.Until("the version rises", func() bool { return c.Nodes[0].Registry().ClusterVersion == rig.Newest })
 			if like := try("new" + value); like != (value == current) {
 				t.Errorf("with the setting %q, the node behaves as RabbitMQ: %t", value, like)
 			}

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"weida/broker"
+	"weida/broker/control"
 	"weida/broker/tests/internal/rig"
 	"weida/internal/testbed/inprocess"
 	"weida/internal/testbed/virtual"
@@ -13,20 +14,16 @@ import (
 func TestUpgradedClusterDelaysAutoDelete(t *testing.T) {
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
-		listen := func(version uint32, setting string) inprocess.Option {
+		listen := func(setting string) inprocess.Option {
 			return func(c *broker.Config) {
 				c.AMQP = broker.AMQPListener{Listen: "127.0.0.1:0", Declare: "admin", Guest: true, AutoDelete: setting}
-				rig.SupportVersion(c, version)
 			}
 		}
-		c := inprocess.Start(t, 1, listen(8, "immediate"))
-		if !outlivesCancel(c, "old") {
-			t.Error("at version 8, the queue is deleted at once")
-		}
+		c := inprocess.Start(t, 1, rig.FoundedAt(8), listen(""))
+		c.MakeQueue("first", control.QueueSpec{})
 		for _, setting := range []string{"", "immediate", "delayed"} {
-			listen(rig.Newest, setting)(&c.Configs[0])
+			listen(setting)(&c.Configs[0])
 			c.Restart(0)
-			c.Until("the version rises", func() bool { return c.Nodes[0].Registry().ClusterVersion == rig.Newest })
 			if stays := outlivesCancel(c, "new"+setting); stays != (setting != "immediate") {
 				t.Errorf("with the setting %q, the queue stays: %t", setting, stays)
 			}

@@ -16,25 +16,22 @@ import (
 func TestUndeclaredPrioritiesFollowTheUpgradeAndTheSetting(t *testing.T) {
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
-		version, setting := uint32(8), ""
+		setting := ""
 		configure := func(c *broker.Config) {
 			c.AMQP = broker.AMQPListener{Listen: "127.0.0.1:0", Declare: "admin", Guest: true, Priorities: setting}
-			rig.SupportVersion(c, version)
 		}
 		restart := func(c *inprocess.Cluster) {
 			configure(&c.Configs[0])
 			c.Restart(0)
-			c.Until("the version is reached", func() bool { return c.Nodes[0].Registry().ClusterVersion == version })
 		}
 		want := func(c *inprocess.Cluster, queue string, passes bool) {
 			t.Helper()
 			if got := priorityPasses(c, queue); got != passes {
-				t.Errorf("%s at version %d with the setting %q: passes=%t", queue, version, setting, got)
+				t.Errorf("%s with the setting %q: passes=%t", queue, setting, got)
 			}
 		}
-		upgraded := inprocess.Start(t, 1, configure)
+		upgraded := inprocess.Start(t, 1, configure, rig.FoundedAt(8))
 		want(upgraded, "old", true)
-		version = rig.Newest
 		restart(upgraded)
 		want(upgraded, "new", true)
 		fresh := inprocess.Start(t, 1, configure)

@@ -49,42 +49,40 @@ func changesOf(ch *amqp091.Channel, name string) [][2]func() error {
 // The requests begin at different times, so the leader fails before some commits and after others.
 func TestChangesOutlastTheControlLeader(t *testing.T) {
 	t.Parallel()
-	for _, version := range []uint32{8, rig.Newest} { // only the newest forwards commands in batches
-		virtual.Run(t, fmt.Sprint("version ", version), func(t *testing.T) {
-			c := inprocess.Relay(inprocess.New(t, 3, rig.Only("n1", rig.AtVersion(version)), func(c *broker.Config) {
-				c.AMQP = broker.AMQPListener{Listen: "127.0.0.1:0", Declare: "admin", Guest: true}
-			}))
-			c.StartAll()
-			c.Until("the version rises", func() bool { return rig.ClusterVersionOf(c.Nodes[1]) == version })
-			leadControl((&rig.Cluster{Cluster: c.Cluster}), 0)
-			const starts, step = 7, 2 * virtual.Latency
-			var clients sync.WaitGroup
-			begin, kinds := make(chan struct{}), len(changesOf(nil, ""))
-			for i := range starts * kinds {
-				conn := rig.DialGuest(c.Cluster, 1)
-				ch, err := conn.Channel()
-				c.Check(err)
-				change := changesOf(ch, fmt.Sprint("r", i))[i%kinds]
-				c.Check(change[0]())
-				clients.Go(func() {
-					<-begin
-					time.Sleep(time.Duration(i/kinds) * step)
-					if err := errors.Join(change[1](), conn.Close()); err != nil {
-						t.Errorf("change %d of kind %d: %v", i, i%kinds, err)
-					}
-				})
-			}
-			close(begin)
-			time.Sleep((starts + 1) * step)
-			c.Network.Set(relay.Faults{Cut: relay.Isolate(0, false)})
-			clients.Wait()
-			c.Until("every queue is deleted", func() bool {
-				return !slices.ContainsFunc(c.Nodes[1].Registry().Queues, func(q control.Queue) bool {
-					return q.Metadata.DeletionTimestamp == 0
-				})
+	virtual.Test(t, func(t *testing.T) {
+		c := inprocess.Relay(inprocess.New(t, 3, func(c *broker.Config) {
+			c.AMQP = broker.AMQPListener{Listen: "127.0.0.1:0", Declare: "admin", Guest: true}
+		}))
+		c.StartAll()
+		c.Until("the version rises", func() bool { return rig.ClusterVersionOf(c.Nodes[1]) == rig.Newest })
+		leadControl((&rig.Cluster{Cluster: c.Cluster}), 0)
+		const starts, step = 7, 2 * virtual.Latency
+		var clients sync.WaitGroup
+		begin, kinds := make(chan struct{}), len(changesOf(nil, ""))
+		for i := range starts * kinds {
+			conn := rig.DialGuest(c.Cluster, 1)
+			ch, err := conn.Channel()
+			c.Check(err)
+			change := changesOf(ch, fmt.Sprint("r", i))[i%kinds]
+			c.Check(change[0]())
+			clients.Go(func() {
+				<-begin
+				time.Sleep(time.Duration(i/kinds) * step)
+				if err := errors.Join(change[1](), conn.Close()); err != nil {
+					t.Errorf("change %d of kind %d: %v", i, i%kinds, err)
+				}
+			})
+		}
+		close(begin)
+		time.Sleep((starts + 1) * step)
+		c.Network.Set(relay.Faults{Cut: relay.Isolate(0, false)})
+		clients.Wait()
+		c.Until("every queue is deleted", func() bool {
+			return !slices.ContainsFunc(c.Nodes[1].Registry().Queues, func(q control.Queue) bool {
+				return q.Metadata.DeletionTimestamp == 0
 			})
 		})
-	}
+	})
 }
 
 // The old leader has appended more entries than its successor ever will.

@@ -7,7 +7,6 @@ import (
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"weida/broker"
-	"weida/broker/control"
 	"weida/broker/tests/internal/rig"
 	"weida/internal/testbed/inprocess"
 	"weida/internal/testbed/virtual"
@@ -17,14 +16,12 @@ import (
 func TestDeliveryCountFollowsTheDeclareAndTheSetting(t *testing.T) {
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
-		version, setting := uint32(control.MaintenanceVersion), ""
+		setting := ""
 		listen := func(c *broker.Config) {
 			c.AMQP = broker.AMQPListener{Listen: "127.0.0.1:0", Declare: "admin", Guest: true, DeliveryCount: setting}
 		}
-		older := func(c *broker.Config) { rig.SupportVersion(c, version) }
 		restart := func(c *inprocess.Cluster) {
 			listen(&c.Configs[0])
-			older(&c.Configs[0])
 			c.Restart(0)
 		}
 		queues := 0
@@ -32,14 +29,12 @@ func TestDeliveryCountFollowsTheDeclareAndTheSetting(t *testing.T) {
 			t.Helper()
 			queues++
 			if got := redeliveryIsCounted(c, strconv.Itoa(queues), arguments); got != counted {
-				t.Errorf("at version %d with the setting %q and %v: counted=%t", version, setting, arguments, got)
+				t.Errorf("with the setting %q and %v: counted=%t", setting, arguments, got)
 			}
 		}
-		upgraded := inprocess.Start(t, 1, listen, older)
+		upgraded := inprocess.Start(t, 1, listen, rig.FoundedAt(7))
 		want(upgraded, true, nil)
-		version = rig.Newest
 		restart(upgraded)
-		upgraded.Until("the version rises", func() bool { return upgraded.Nodes[0].Registry().ClusterVersion == rig.Newest })
 		want(upgraded, true, nil)
 
 		fresh := inprocess.Start(t, 1, listen)

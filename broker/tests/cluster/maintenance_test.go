@@ -340,31 +340,3 @@ func TestSinkRepeatsNothingThroughMaintenance(t *testing.T) {
 		}
 	})
 }
-
-// Below cluster version 7, consumers and polls work as they did, and no command of that version is written.
-func TestNoWithdrawalBelowItsVersion(t *testing.T) {
-	t.Parallel()
-	virtual.Test(t, func(t *testing.T) {
-		r := rig.NewHTTP(t, 1, rig.AtVersion(control.MaintenanceVersion-1))
-		m := &rig.Maintained{HTTP: r}
-		fill(m, 2)
-		u := m.Keyless(0)
-		receipt := u.Post(rig.OnQ+"/receive", "").Messages[0].Receipt
-		u.Want(http.StatusConflict, wire.NeedsUpgrade, "POST", rig.OnQ+"/settle", rig.Settlement(receipt, "withdraw", ""))
-		u.Post(rig.OnQ+"/settle", rig.Settlement(receipt, "accept", ""))
-		k, next := m.Take(m.Client(), client.ConsumerOptions{})
-		d := next()
-		for _, err := range []error{d.Withdraw(m.Ctx), k.Withdraw(m.Ctx)} {
-			if e, ok := errors.AsType[*wire.Error](err); !ok || e.Code != wire.NeedsUpgrade {
-				t.Errorf("a withdrawal gave %v", err)
-			}
-		}
-		m.Check(d.Accept(m.Ctx))
-		m.AwaitAccepted(2)
-		m.Serving("q").Read(func(s *queue.State) {
-			if s.ClusterVersion() >= control.MaintenanceVersion {
-				t.Error("the queue's state needs cluster version 7")
-			}
-		})
-	})
-}

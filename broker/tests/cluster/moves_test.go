@@ -81,28 +81,14 @@ func TestGrowAndLoseANode(t *testing.T) {
 	})
 }
 
-// Beside a node of an earlier release, zones wait and moves are refused. After the upgrade, repair is still off.
-func TestZonesWaitForTheUpgrade(t *testing.T) {
+func TestUpgradedClusterHasZonesAndNoRepair(t *testing.T) {
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
-		r := rig.NewCluster(t, 3, inprocess.AdminPort, func(c *broker.Config) { c.Zone = "z" + c.Name },
-			rig.AtVersion(control.MaintenanceVersion))
-		r.Upgrade(0, 1)
+		r := rig.NewCluster(t, 3, inprocess.AdminPort, func(c *broker.Config) { c.Zone = "z" + c.Name }, rig.FoundedAt(7))
 		r.MakeQueue("a", control.QueueSpec{Replicas: 3})
-		hasZone := func(m status.Member) bool { return m.Status.Zone != "" }
-		r.AwaitStatus(0, "no zones", func(s status.ClusterStatus) bool {
-			return s.Healthy && !slices.ContainsFunc(s.Nodes, hasZone)
-		})
-		_, rebalance := r.Admin(0).Rebalance(r.Ctx, false)
-		_, repair := r.Admin(0).SetRepairAfter(r.Ctx, "1m")
-		for _, err := range []error{rebalance, repair} {
-			if err == nil || !strings.Contains(err.Error(), "cluster version 8") {
-				t.Errorf("before the upgrade: %v", err)
-			}
-		}
-		r.Upgrade(2)
+		lacksZone := func(m status.Member) bool { return m.Status.Zone == "" }
 		r.AwaitStatus(0, "the zones", func(s status.ClusterStatus) bool {
-			return s.Placement.RepairAfter == "off" && hasZone(s.Nodes[0]) && hasZone(s.Nodes[1]) && hasZone(s.Nodes[2])
+			return s.Placement.RepairAfter == "off" && len(s.Nodes) == 3 && !slices.ContainsFunc(s.Nodes, lacksZone)
 		})
 	})
 }

@@ -8,8 +8,10 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"weida/broker"
+	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/tests/internal/rig"
 	"weida/internal/admin/status"
@@ -18,17 +20,22 @@ import (
 	"weida/raftstore"
 )
 
-// A node without seeds is at its newest version when Open returns, on a new directory and on an older one.
+// previous is the cluster version of the previous release.
+const previous = control.MinClusterVersion
+
+// A node without seeds has its version when Open returns. Only a hold keeps it lower, and only before the raise.
 func TestVersionOfSingleNode(t *testing.T) {
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
-		for _, limits := range [][]uint32{{3, 3}, {1, 1, 2, 2, 3}} {
-			r := inprocess.New(t, 1, inprocess.Seedless, func(c *broker.Config) { c.Identity = nil })
-			for i, limit := range limits {
-				rig.SupportVersion(&r.Configs[0], limit)
+		for _, founded := range []inprocess.Option{inprocess.Seedless, rig.FoundedAt(2), rig.FoundedAt(10)} {
+			r := inprocess.New(t, 1, inprocess.Seedless, founded)
+			for i, start := range []struct{ hold, want uint32 }{
+				{previous, previous}, {previous, previous}, {0, rig.Newest}, {previous, rig.Newest},
+			} {
+				r.Configs[0].HoldVersion = start.hold
 				r.Start(0)
-				if got := rig.ClusterVersionOf(r.Nodes[0]); got != limit {
-					t.Errorf("start %d of %v: version %d", i+1, limits, got)
+				if got := r.Nodes[0].Registry().ClusterVersion; got != start.want {
+					t.Errorf("start %d: version %d, want %d", i+1, got, start.want)
 				}
 				r.Stop(0)
 			}
@@ -52,7 +59,7 @@ func TestVersionOfNewCluster(t *testing.T) {
 			}
 			r.Stop(i)
 		}
-		rig.SupportVersion(&r.Configs[1], 1)
+		rig.SupportVersion(&r.Configs[1], previous)
 		n, err := broker.Open(r.Configs[1])
 		if err == nil {
 			t.Fatal("an older build opened the directory", n.Close())
@@ -67,20 +74,25 @@ func TestVersionOfNewCluster(t *testing.T) {
 func TestVersionRisesWithTheLastMember(t *testing.T) {
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
-		r := rig.NewCluster(t, 3, rig.Only("n3", rig.AtVersion(1)))
+		r := rig.NewCluster(t, 3, rig.AtVersion(previous))
+		r.Registered(0)
+		for i := range 2 {
+			rig.SupportVersion(&r.Configs[i], rig.Newest)
+			r.Restart(i)
+		}
 		heldBack := func(why string) {
 			t.Helper()
 			r.AwaitStatus(0, why, func(s status.ClusterStatus) bool {
 				return slices.Equal(s.ClusterVersion.HeldBackBy, []status.VersionHold{{Node: "n3", Why: why}})
 			})
 		}
-		heldBack("supports only version 1")
+		heldBack(fmt.Sprint("supports only version ", previous))
 		r.Stop(2)
 		heldBack("does not answer")
 		c := r.Config("n4", r.FreeAddr())
 		r.MakeQueue("q", control.QueueSpec{Replicas: 1}) // the control group has a leader of the newest version that commits
-		if got := r.Nodes[0].Registry().ClusterVersion; got != 1 {
-			t.Fatalf("version %d with a member of version 1", got)
+		if got := r.Nodes[0].Registry().ClusterVersion; got != previous {
+			t.Fatalf("version %d with a member of the previous release", got)
 		}
 		rig.SupportVersion(&r.Configs[2], rig.Newest)
 		r.Start(2)
@@ -97,17 +109,17 @@ func TestVersionRisesWithTheLastMember(t *testing.T) {
 			r.AwaitStatus(i, "n4", func(s status.ClusterStatus) bool { return len(s.Nodes) == 4 && s.Nodes[3].Live != nil })
 		}
 		old := c
-		rig.SupportVersion(&old, 1)
+		rig.SupportVersion(&old, previous)
 		refused := make(chan bool, 1)
 		go func() {
 			n, err := broker.Open(old)
 			if err == nil {
-				t.Error("a node of version 1 joined", n.Close())
+				t.Error("a node of the previous release joined", n.Close())
 			}
 			refused <- true
 		}()
 		r.AwaitStatus(0, "the refusal", func(s status.ClusterStatus) bool {
-			want := fmt.Sprint("supports cluster version 1, and the cluster requires version ", rig.Newest)
+			want := fmt.Sprint("supports cluster version ", previous, ", and the cluster requires version ", rig.Newest)
 			return strings.Contains(s.Nodes[3].Live.Why, want)
 		})
 		cancel()
@@ -119,16 +131,51 @@ func TestVersionRisesWithTheLastMember(t *testing.T) {
 	})
 }
 
-func TestNewClusterGetsTheVersionOfItsOldestMember(t *testing.T) {
+// A new cluster has its version before it has members, although a seed has not started.
+func TestNewClusterIsFoundedAtTheNewestVersion(t *testing.T) {
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
-		r := &rig.Cluster{Cluster: inprocess.New(t, 3, rig.Only("n3", rig.AtVersion(8)))}
-		r.Start(0, 1)
+		r := inprocess.New(t, 3)
+		r.Start(0)
+		r.Start(1)
+		r.Until("the cluster has members", func() bool { return len(r.Nodes[1].Registry().Nodes) == 3 })
+		if got := r.Nodes[1].Registry().ClusterVersion; got != rig.Newest {
+			t.Errorf("the cluster is founded at version %d", got)
+		}
+	})
+}
+
+// One node's hold is enough, also while that node is down. The version rises when the hold is taken away.
+func TestHoldOfOneNode(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r := rig.NewCluster(t, 3, rig.Holding)
+		r.Registered(0)
+		wantHeld := func(when string) {
+			t.Helper()
+			r.MakeQueue(when, rig.On("n1"))
+			time.Sleep(10 * time.Second)
+			if got := r.Nodes[0].Registry().ClusterVersion; got != previous {
+				t.Fatalf("%s: version %d", when, got)
+			}
+		}
+		wantHeld("founded")
+		for i := range 2 {
+			r.Configs[i].HoldVersion = 0
+			r.Restart(i)
+		}
 		leadControl(r, 0)
+		wantHeld("one")
+		r.Stop(2)
+		wantHeld("down")
+		r.Configs[2].HoldVersion = 0
 		r.Start(2)
-		r.Until("version 8", func() bool { return rig.ClusterVersionOf(r.Nodes[2]) == 8 })
-		rig.SupportVersion(&r.Configs[2], rig.Newest)
-		r.Restart(2)
 		r.AwaitNewestVersion()
+
+		// A hold after the raise changes nothing, and the node serves.
+		rig.Holding(&r.Configs[2])
+		r.Restart(2)
+		r.MakeQueue("late", rig.On("n3"))
+		r.Store(r.Client(2), "late", client.Message{})
 	})
 }

@@ -183,22 +183,6 @@ func TestLeaderThatLeadsAlreadyStays(t *testing.T) {
 	})
 }
 
-// A node of an earlier release could not read the entry that records an operator's choice.
-func TestTransferBesideAnOlderNode(t *testing.T) {
-	t.Parallel()
-	virtual.Test(t, func(t *testing.T) {
-		r := rig.NewCluster(t, 3, inprocess.AdminPort, rig.Only("n3", rig.AtVersion(8)))
-		r.MakeQueue("two", rig.On("n2"))
-		r.MakeQueue("three", rig.On("n3"))
-		r.MakeQueue("q", control.QueueSpec{Replicas: 3})
-		r.AwaitVoters(3)
-		before := r.Queue("q").Status.Epoch
-		_, err := r.Admin(0).TransferLeader(r.Ctx, "queue/q", "n2", false)
-		r.Check(err)
-		r.Until("the balance has undone it", func() bool { return r.Queue("q").Status.Epoch >= before+2 })
-	})
-}
-
 // The links are slow, so the learner is gone before the entry that begins its promotion is committed.
 func TestOtherLearnerOfTheControlGroupVotes(t *testing.T) {
 	tier.Volume(t)

@@ -7,7 +7,6 @@ import (
 	"weida/broker"
 	"weida/broker/client"
 	"weida/broker/connector/driver"
-	"weida/broker/control"
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
 	"weida/internal/testbed/inprocess"
@@ -32,28 +31,25 @@ func (q fakeQueue) Receive(ctx context.Context) ([]driver.Received, error) {
 	return list, err
 }
 
-func TestSourceLowersAPriorityOnlyForAnOldCluster(t *testing.T) {
+func TestSourceKeepsAPriority(t *testing.T) {
 	t.Parallel()
-	for version, want := range map[uint32]uint8{control.MaintenanceVersion: 31, control.MaxClusterVersion: 200} {
-		virtual.Test(t, func(t *testing.T) {
-			other := &fakeBroker{headers: driver.WithPriority(nil, 200), offered: 2}
-			queue := fakeQueue{other, &fakeConn{fakeRemote: fakeRemote{other, true}}}
-			r := bridgeRig{rig.NewCluster(t, 1, inprocess.AdminPort, rig.AtVersion(version), func(c *broker.Config) {
-				c.Drivers = []driver.Driver{queue}
-			}), other}
-			r.MakeQueue("q", rig.On("n1"))
-			r.Until("the version", func() bool { return rig.ClusterVersionOf(r.Any()) == version })
-			spec := fakeSpec("source", "n1")
-			spec.Loss = "duplicates"
-			r.Connect("in", spec)
-			r.Until("both are stored", func() bool { return r.Live("q").Present() == 2 })
-			for d := range r.Each(r.Client().Peek(r.Ctx, "q", client.PeekOptions{})) {
-				if d.Priority() != want {
-					t.Errorf("at cluster version %d, the priority is %d", version, d.Priority())
-				}
+	virtual.Test(t, func(t *testing.T) {
+		other := &fakeBroker{headers: driver.WithPriority(nil, 200), offered: 2}
+		queue := fakeQueue{other, &fakeConn{fakeRemote: fakeRemote{other, true}}}
+		r := bridgeRig{rig.NewCluster(t, 1, inprocess.AdminPort, func(c *broker.Config) {
+			c.Drivers = []driver.Driver{queue}
+		}), other}
+		r.MakeQueue("q", rig.On("n1"))
+		spec := fakeSpec("source", "n1")
+		spec.Loss = "duplicates"
+		r.Connect("in", spec)
+		r.Until("both are stored", func() bool { return r.Live("q").Present() == 2 })
+		for d := range r.Each(r.Client().Peek(r.Ctx, "q", client.PeekOptions{})) {
+			if d.Priority() != 200 {
+				t.Errorf("the priority is %d", d.Priority())
 			}
-		})
-	}
+		}
+	})
 }
 
 func TestSourceKeepsAUserID(t *testing.T) {

@@ -16,7 +16,6 @@ import (
 	"weida/broker/control"
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
-	"weida/internal/admin/adminclient"
 	"weida/internal/admin/status"
 	"weida/internal/testbed/inprocess"
 	"weida/internal/testbed/virtual"
@@ -196,31 +195,6 @@ func TestDeadLetterHasTheLastError(t *testing.T) {
 		long, last := dead[0].Headers.Get(wire.HeaderError), dead[1].Headers.Get(wire.HeaderError) // in order of death
 		if last != "attempt 2\nhas failed" || len(long) > wire.SettleErrorMax || !strings.HasSuffix(long, "éé…") {
 			t.Errorf("the dead letters have the errors %q and %q", last, long)
-		}
-	})
-}
-
-// A cluster that is not upgraded settles without the error, and says that it cannot name holders.
-func TestErrorsAndHoldersBeforeTheUpgrade(t *testing.T) {
-	t.Parallel()
-	virtual.Test(t, func(t *testing.T) {
-		r := rig.NewHTTP(t, 3, rig.AtVersion(control.MaintenanceVersion))
-		r.Upgrade(0, 1)
-		r.MakeQueue("jobs", rig.DyingTo("q", control.QueueSpec{Replicas: 3}))
-		c := r.Client()
-		r.PublishNumbered(r.Producer(c, "jobs", rig.ReplicatedAs("p")), 0, 2)
-		web := r.Keyless(0)
-		receipt := web.Post("/v1/queues/jobs/messages/receive", "").Messages[0].Receipt
-		web.Post("/v1/queues/jobs/messages/settle", rig.Settlement(receipt, "reject", `, "error": "no"`))
-		failAll(r.Cluster, c, "jobs", func(client.Job) error { return client.ErrReject })
-		r.AwaitLive("q", "the moves", func(l status.Live) bool { return l.Ready == 2 })
-		for _, d := range peekDetails(r.Cluster, c, "q") {
-			if _, has := d.Headers.Lookup(wire.HeaderError); has {
-				t.Errorf("the headers are %v", d.Headers)
-			}
-		}
-		if _, err := r.Admin(0).Backlog(r.Ctx, "q"); !adminclient.HasCode(err, wire.NeedsUpgrade) {
-			t.Errorf("the backlog: %v", err)
 		}
 	})
 }

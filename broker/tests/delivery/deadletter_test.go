@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
-	"net/http"
 	"slices"
 	"strings"
 	"testing"
@@ -275,18 +274,6 @@ func TestDeadLettersWaitForTheBindingsOfALateExchange(t *testing.T) {
 			r.AwaitLive("jobs", "four are dropped", func(l status.Live) bool { return l.Dropped == 4 && l.Dead == 0 })
 		})
 	}
-}
-
-func TestRedriveNeedsClusterVersion(t *testing.T) {
-	t.Parallel()
-	virtual.Test(t, func(t *testing.T) {
-		r := rig.NewCluster(t, 1, inprocess.AdminPort, rig.AtVersion(control.OperationsVersion))
-		r.MakeQueue("dead", control.QueueSpec{})
-		status, body := r.Request(0, "POST", "/v1/queues/dead/redrive", "")
-		if status != http.StatusConflict || !strings.Contains(body, "needs_upgrade") {
-			t.Errorf("%d %s", status, body)
-		}
-	})
 }
 
 func TestDeadLettersBetweenCodecs(t *testing.T) {

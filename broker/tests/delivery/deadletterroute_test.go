@@ -1,19 +1,14 @@
 package delivery_test
 
 import (
-	"strings"
 	"testing"
 	"time"
 
-	"github.com/rabbitmq/amqp091-go"
-
-	"weida/broker"
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
 	"weida/internal/admin/adminclient"
-	"weida/internal/cluster/feature"
 	"weida/internal/testbed/inprocess"
 	"weida/internal/testbed/virtual"
 )
@@ -54,64 +49,6 @@ func expireIn(c *inprocess.Cluster, conn *client.Client, queue string, n int) {
 		_, err := conn.PublishMessage(c.Ctx, queue, client.Message{Bytes: []byte("job"), TTL: time.Millisecond})
 		c.Check(err)
 	}
-}
-
-// While one member holds the cluster version back, dead letters for two queues wait. They move after its upgrade.
-func TestDeadLettersWaitForTheUpgrade(t *testing.T) {
-	t.Parallel()
-	virtual.Test(t, func(t *testing.T) {
-		c := inprocess.Start(t, 3, func(config *broker.Config) {
-			config.AMQP = broker.AMQPListener{Listen: "127.0.0.1:0", Declare: "admin", Guest: true}
-			rig.SupportVersion(config, feature.RoutedDeadLetters-1)
-		})
-		c.Until("the cluster has its version", func() bool {
-			return rig.ClusterVersionOf(c.Nodes[2]) == feature.RoutedDeadLetters-1
-		})
-		upgrade := func(node int) {
-			c.Stop(node)
-			rig.SupportVersion(&c.Configs[node], feature.RoutedDeadLetters)
-			c.Start(node)
-		}
-		upgrade(0)
-		upgrade(1)
-		var amqp *amqp091.Connection
-		c.Until("the listener serves", func() bool {
-			var err error
-			amqp, err = amqp091.DialConfig("amqp://guest:guest@"+c.Nodes[0].AMQPAddr().String()+"/shop",
-				amqp091.Config{Dial: virtual.Dial})
-			return err == nil
-		})
-		defer func() { c.Check(amqp.Close()) }()
-		declare := func(name, exchange string) error {
-			ch, err := amqp.Channel()
-			c.Check(err)
-			_, err = ch.QueueDeclare(name, true, false, false, false, amqp091.Table{"x-dead-letter-exchange": exchange})
-			return err
-		}
-		if err := declare("wait", ""); err == nil || !strings.Contains(err.Error(), "below cluster version 8") {
-			t.Errorf("the default exchange without a key: %v", err)
-		}
-		c.Check(declare("jobs", "dead"))
-		c.MakeQueue("shop/a", control.QueueSpec{Replicas: 3})
-		c.MakeQueue("shop/b", control.QueueSpec{Replicas: 3})
-		c.MakeExchange("shop/dead", control.ExchangeFanout,
-			control.Binding{Queue: "shop/a"}, control.Binding{Queue: "shop/b"})
-		expireIn(c, c.Client(0), "shop/jobs", 3)
-		c.Until("the queue says why they wait", func() bool {
-			return strings.Contains(c.Live("shop/jobs").DeadLetterTrouble, "3 cannot be moved") &&
-				strings.Contains(c.Live("shop/jobs").DeadLetterTrouble, "upgrade all nodes")
-		})
-		upgrade(2)
-		c.Until("they have moved", func() bool { return c.Live("shop/jobs").DeadLettered == 3 })
-		if a, b := c.Live("shop/a").In, c.Live("shop/b").In; a != 3 || b != 3 {
-			t.Errorf("the queues have got %d and %d copies", a, b)
-		}
-		ch, err := amqp.Channel()
-		c.Check(err)
-		if d, _, err := ch.Get("a", true); err != nil || d.RoutingKey != "jobs" { // the source's spec names no host
-			t.Errorf("the routing key is %q: %v", d.RoutingKey, err)
-		}
-	})
 }
 
 // The originals leave although the node of the exclusive queue does not answer.

@@ -10,29 +10,10 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/tests/internal/rig"
-	"weida/broker/wire"
-	"weida/internal/admin/adminclient"
 	"weida/internal/admin/status"
-	"weida/internal/cluster/feature"
 	"weida/internal/testbed/inprocess"
 	"weida/internal/testbed/virtual"
 )
-
-// A leader of an earlier release would ignore these options.
-func TestLeverOptionsNeedTheirVersion(t *testing.T) {
-	t.Parallel()
-	virtual.Test(t, func(t *testing.T) {
-		r := rig.StartLevers(t, 1, rig.AtVersion(feature.Levers))
-		r.MakeQueue("q", control.QueueSpec{})
-		r.MakeQueue("to", control.QueueSpec{})
-		_, searched := r.API.Search(r.Ctx, "q", status.SearchQuery{Matches: "a", AlsoMatches: []string{"b"}})
-		_, moved := r.API.TakeSelection(r.Ctx, "q", "to", status.Selection{Offsets: []uint64{0}, AllowDrops: true}, false)
-		_, redriven := r.API.Redrive(r.Ctx, "q", adminclient.RedriveOptions{To: "to", AllowDrops: true})
-		for _, err := range []error{searched, moved, redriven} {
-			wantRefusal(r, err, wire.NeedsUpgrade, "needs cluster version 10")
-		}
-	})
-}
 
 func TestSearchHasAllConditionsOnEveryNode(t *testing.T) {
 	t.Parallel()

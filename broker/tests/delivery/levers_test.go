@@ -9,7 +9,6 @@ import (
 	"testing"
 	"time"
 
-	"weida/broker"
 	"weida/broker/admin"
 	"weida/broker/client"
 	"weida/broker/control"
@@ -315,26 +314,6 @@ func TestMoveNeedsEachPermission(t *testing.T) {
 			r.AddClient(name, c.spec, name)
 			r.Bearer(0, rig.TokenOf(name)).Want(http.StatusForbidden, wire.NotAllowed, "POST", "/v1/queues/q/move?to=parked",
 				`{"offsets":[0]}`, admin.Header, "1").Says(t, "the permission "+c.lacks)
-		}
-	})
-}
-
-func TestLeversNeedTheirVersion(t *testing.T) {
-	t.Parallel()
-	virtual.Test(t, func(t *testing.T) {
-		r := rig.StartLevers(t, 3, func(c *broker.Config) {
-			if c.Name == "n1" {
-				rig.SupportVersion(c, 8)
-			}
-		})
-		r.MakeQueue("q", control.QueueSpec{Replicas: 3})
-		publishTo(r, "q", textMessage("a"))
-		_, paused := r.API.Pause(r.Ctx, "q", 0)
-		_, closed := r.API.CloseConsumer(r.Ctx, "q", status.CloseConsumerRequest{Holder: "s"}, false)
-		_, searched := r.API.Search(r.Ctx, "q", status.SearchQuery{})
-		_, removed := r.API.TakeSelection(r.Ctx, "q", "", status.Selection{Offsets: []uint64{0}}, false)
-		for _, err := range []error{paused, closed, searched, removed} {
-			wantRefusal(r, err, wire.NeedsUpgrade, "needs cluster version 9")
 		}
 	})
 }

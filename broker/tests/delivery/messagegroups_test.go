@@ -13,7 +13,6 @@ import (
 	"weida/broker/control"
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
-	"weida/internal/admin/adminclient"
 	"weida/internal/admin/status"
 	"weida/internal/testbed/virtual"
 )
@@ -202,26 +201,5 @@ func TestRedrivenMessageJoinsItsGroup(t *testing.T) {
 		web.Post("/v1/queues/jobs/messages/settle", rig.Settlement(receive("b"), "accept", ""))
 		web.Post("/v1/queues/jobs/messages/settle", rig.Settlement(receive("c"), "accept", ""))
 		receive("a")
-	})
-}
-
-func TestGroupsBeforeTheUpgrade(t *testing.T) {
-	t.Parallel()
-	virtual.Test(t, func(t *testing.T) {
-		r := rig.NewHTTP(t, 3, rig.AtVersion(control.MaintenanceVersion))
-		r.Upgrade(0, 1)
-		if _, err := r.Admin(0).ApplyQueue(r.Ctx, "jobs", inOrder(3)); !adminclient.HasCode(err, wire.Unsafe) {
-			t.Errorf("a queue with groups: %v", err)
-		}
-		p := r.Producer(r.Client(), "q", flushedAs("p"))
-		stated := client.Message{Group: "g"}
-		header := client.Message{Headers: wire.Headers{{Key: wire.HeaderGroup, Value: "g"}}}
-		if a, b := publishCode(r.Cluster, p, stated), publishCode(r.Cluster, p, header); a != wire.NeedsUpgrade ||
-			b != wire.OK {
-			t.Errorf("the option gets %v, and the header %v", a, b)
-		}
-		if list := messageGroups(r.Cluster, 0, "q", false); len(list) > 0 {
-			t.Errorf("the groups are %+v", list)
-		}
 	})
 }

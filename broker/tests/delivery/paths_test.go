@@ -37,36 +37,32 @@ func awaitDeadLettered(r *rig.HTTP, queue string, n uint64) {
 
 const originHeader = "Weida-Header-" + wire.HeaderOriginQueue
 
-// A redrive follows the origin that a node or an admin wrote, and no other. A cluster below version 7 cannot record
-// that an admin wrote one.
+// A redrive follows the origin that a node or an admin wrote, and no other.
 func TestRedriveDistrustsAClientsOrigin(t *testing.T) {
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
-		for version, want := range map[uint32][2]string{
-			rig.Newest: {"dead admin", "client demoted"}, control.WrittenVersion: {"dead", "client admin demoted"},
-		} {
-			r := rig.NewHTTP(t, 1, rig.AtVersion(version))
-			r.MakeQueue("salaries", rig.DyingTo("q", control.QueueSpec{}))
-			killMessage(r.Keyless(0), "salaries", "dead")
-			awaitDeadLettered(r, "salaries", 1)
-			r.AddClient("app", control.ClientSpec{Publish: []string{"q"}}, "a")
-			r.AddClient("ops", control.ClientSpec{Role: control.AdminRole}, "b")
-			app, ops := r.Bearer(0, rig.TokenOf("a")), r.Bearer(0, rig.TokenOf("b"))
-			app.Post(rig.OnQ, "client", originHeader, "salaries")
-			ops.Post(rig.OnQ, "admin", originHeader, "salaries")
-			r.AddClient("ops", control.ClientSpec{Publish: []string{"q"}}, "b") // its pooled producer stays open
-			ops.Post(rig.OnQ, "demoted", originHeader, "salaries")
-			r.Restart(0)
-			r.AwaitLive("salaries", "a leader", func(status.Live) bool { return true })
+		r := rig.NewHTTP(t, 1)
+		r.MakeQueue("salaries", rig.DyingTo("q", control.QueueSpec{}))
+		killMessage(r.Keyless(0), "salaries", "dead")
+		awaitDeadLettered(r, "salaries", 1)
+		r.AddClient("app", control.ClientSpec{Publish: []string{"q"}}, "a")
+		r.AddClient("ops", control.ClientSpec{Role: control.AdminRole}, "b")
+		app, ops := r.Bearer(0, rig.TokenOf("a")), r.Bearer(0, rig.TokenOf("b"))
+		app.Post(rig.OnQ, "client", originHeader, "salaries")
+		ops.Post(rig.OnQ, "admin", originHeader, "salaries")
+		r.AddClient("ops", control.ClientSpec{Publish: []string{"q"}}, "b") // its pooled producer stays open
+		ops.Post(rig.OnQ, "demoted", originHeader, "salaries")
+		r.Restart(0)
+		r.AwaitLive("salaries", "a leader", func(status.Live) bool { return true })
 
-			answer := r.Keyless(0).Do(http.StatusOK, "POST", "/v1/queues/q/redrive", "")
-			r.WantBodies("salaries", want[0])
-			if r.WantBodies("q", want[1]); !strings.Contains(answer, "untrusted-origin") {
-				t.Errorf("version %d: %s", version, answer)
-			}
-			r.Keyless(0).Do(http.StatusOK, "POST", "/v1/queues/q/redrive?to=salaries", "")
-			r.WantBodies("q", "")
+		answer := r.Keyless(0).Do(http.StatusOK, "POST", "/v1/queues/q/redrive", "")
+		r.WantBodies("salaries", "dead admin")
+		r.WantBodies("q", "client demoted")
+		if !strings.Contains(answer, "untrusted-origin") {
+			t.Error(answer)
 		}
+		r.Keyless(0).Do(http.StatusOK, "POST", "/v1/queues/q/redrive?to=salaries", "")
+		r.WantBodies("q", "")
 	})
 }
 
@@ -103,24 +99,6 @@ func TestDeadLetterQueueEndsWithThePermission(t *testing.T) {
 			awaitDeadLettered(r, "own", 2)
 		})
 	}
-}
-
-// A dead-letter queue that was set before cluster version 7 belongs to no client, and goes on working.
-func TestEarlierDeadLetterQueueKeepsWorking(t *testing.T) {
-	t.Parallel()
-	virtual.Test(t, func(t *testing.T) {
-		r := rig.NewHTTP(t, 1, rig.AtVersion(control.WrittenVersion))
-		all := []string{"*"}
-		r.AddClient("app", control.ClientSpec{Publish: all, Consume: all, Admin: all}, "a")
-		applyQueue(r.Bearer(0, rig.TokenOf("a")), http.StatusCreated, "own", `{"delivery":{"deadLetterQueue":"q"}}`)
-		r.Stop(0)
-		rig.SupportVersion(&r.Configs[0], rig.Newest)
-		r.Start(0)
-		r.AwaitNewestVersion()
-		r.SetClient("app", "app", nil)
-		killMessage(r.Keyless(0), "own", "x")
-		awaitDeadLettered(r, "own", 1)
-	})
 }
 
 // A redrive consists of requests, and each checks the permissions anew.

@@ -2,7 +2,6 @@ package delivery_test
 
 import (
 	"bytes"
-	"errors"
 	"slices"
 	"strconv"
 	"testing"
@@ -218,48 +217,26 @@ func TestPurgeOfPriorities(t *testing.T) {
 	})
 }
 
-// A program from before priorities may send a header of that name, with any value and at any cluster version.
+// A program from before priorities may send a header of that name, with any value.
 func TestPriorityHeaderThatIsOrdinary(t *testing.T) {
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
-		current, older := rig.NewCluster(t, 1), rig.NewCluster(t, 1, rig.AtVersion(control.MaintenanceVersion-1))
-		current.AwaitNewestVersion()
-		for r, values := range map[*rig.Cluster][]string{
-			current: {"", "256", "-1", "high", "261", "1.5"},
-			older:   {"1", "31"},
-		} {
-			r.MakeQueue("q", rig.On("n1"))
-			c := r.Client()
-			r.Store(c, "q", client.Message{})
-			for _, value := range values {
-				r.Store(c, "q", withPriority(value, nil))
-			}
-			want := append([]string{""}, values...)
-			offsets := takeAll(r, c, "q", len(want), func(d *client.Delivery) error {
-				if got := d.Headers.Get(wire.HeaderPriority); got != want[d.Offset] {
-					t.Errorf("offset %d has the header %q, want %q", d.Offset, got, want[d.Offset])
-				}
-				return d.Accept(r.Ctx)
-			})
-			if !slices.IsSorted(offsets) {
-				t.Errorf("the values %q gave the order %v", values, offsets)
-			}
-		}
-	})
-}
-
-// A client that asks for a priority is told that a member is too old for it. Its other messages are stored.
-func TestPriorityNeedsEveryMember(t *testing.T) {
-	t.Parallel()
-	virtual.Test(t, func(t *testing.T) {
-		r := rig.NewCluster(t, 3, rig.Only("n3", rig.AtVersion(control.MaintenanceVersion-1)))
+		r, values := rig.NewCluster(t, 1), []string{"", "256", "-1", "high", "261", "1.5"}
 		r.MakeQueue("q", rig.On("n1"))
 		c := r.Client()
-		_, err := c.PublishMessage(r.Ctx, "q", client.Message{Priority: 3})
-		if refused, ok := errors.AsType[*wire.Error](err); !ok || refused.Code != wire.NeedsUpgrade {
-			t.Errorf("a message with a priority: %v", err)
-		}
 		r.Store(c, "q", client.Message{})
-		expectOrder(r, c, "q", 0)
+		for _, value := range values {
+			r.Store(c, "q", withPriority(value, nil))
+		}
+		want := append([]string{""}, values...)
+		offsets := takeAll(r, c, "q", len(want), func(d *client.Delivery) error {
+			if got := d.Headers.Get(wire.HeaderPriority); got != want[d.Offset] {
+				t.Errorf("offset %d has the header %q, want %q", d.Offset, got, want[d.Offset])
+			}
+			return d.Accept(r.Ctx)
+		})
+		if !slices.IsSorted(offsets) {
+			t.Errorf("the values %q gave the order %v", values, offsets)
+		}
 	})
 }

@@ -361,11 +361,3 @@ func TestRollingRestartUnderAnExchange(t *testing.T) {
 		}
 	})
 }
-
-func TestExchangesNeedTheClusterVersion(t *testing.T) {
-	t.Parallel()
-	virtual.Test(t, func(t *testing.T) {
-		r := rig.NewCluster(t, 3, inprocess.AdminRole, rig.Only("n3", rig.AtVersion(control.MaintenanceVersion-1)))
-		expectRouted(r, r.Client(0), withKey("k", "m"), "refused needs_upgrade")
-	})
-}

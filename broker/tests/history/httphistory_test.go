@@ -7,14 +7,12 @@ import (
 	"strings"
 	"testing"
 
-	"weida/broker"
 	"weida/broker/admin"
 	"weida/broker/control"
 	"weida/broker/internal/httpmsg"
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
 	"weida/internal/admin/status"
-	"weida/internal/cluster/feature"
 	"weida/internal/testbed/virtual"
 )
 
@@ -216,21 +214,5 @@ func TestHTTPReadReportsReplacedMessages(t *testing.T) {
 			u.Post(rig.OnStream+"/messages", later[i:i+1])
 			reads(u, "from="+want.Cursor, later[:i+1])
 		}
-	})
-}
-
-func TestHTTPHistoryInAMixedCluster(t *testing.T) {
-	t.Parallel()
-	virtual.Test(t, func(t *testing.T) {
-		r := rig.NewHTTP(t, 3, func(c *broker.Config) {
-			if c.Name == "n3" {
-				rig.SupportVersion(c, feature.History-1)
-			}
-		})
-		u := r.Keyless(0)
-		u.Want(http.StatusConflict, wire.Unsafe, "PUT", "/v1/queues/q", `{"spec": {"replicas": 3, "history": {"age": "7d"}}}`)
-		u.Want(http.StatusConflict, wire.NoHistory, "GET", "/v1/queues/q/history", "")
-		u.Want(http.StatusConflict, wire.NoHistory, "PUT", "/v1/queues/q/readers/r", `{"cursor": "c0-0-0"}`)
-		u.Want(http.StatusConflict, wire.NoHistory, "POST", "/v1/queues/q/purge?history=1", "")
 	})
 }

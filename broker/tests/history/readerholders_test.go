@@ -21,7 +21,6 @@ import (
 	"weida/fsync"
 	"weida/fsync/memfs"
 	"weida/internal/admin/status"
-	"weida/internal/cluster/feature"
 	"weida/internal/testbed/virtual"
 )
 
@@ -218,23 +217,6 @@ func TestLeaseOutlastsAPowerCut(t *testing.T) {
 			u.Want(http.StatusGone, wire.HistoryGap, "GET", rig.OnStream+"/history?from="+last, "")
 		})
 	}
-}
-
-func TestReaderHoldersWaitForTheLastMember(t *testing.T) {
-	t.Parallel()
-	virtual.Test(t, func(t *testing.T) {
-		r := rig.NewHTTP(t, 3, rig.Only("n3", rig.AtVersion(feature.ReaderHolders-1)))
-		r.MakeQueue("s", replicatedStream)
-		u := r.Keyless(0)
-		for path, body := range map[string]string{
-			onAudit: `{"lease": "one", "cursor": "c0-0-0"}`, rig.OnStream + "/close-reader": `{"name": "audit"}`,
-			rig.OnStream + "/restored-from": `{"uid": 1, "end": 0}`,
-		} {
-			u.Want(http.StatusConflict, wire.NeedsUpgrade, "POST", path, body)
-		}
-		u.Want(http.StatusOK, wire.OK, "PUT", onAudit, storeUnder("one", "c0-0-0", "none"))
-		expectParts(r, u.Get(onAudit).Text, `"offset":0,"lag":0`)
-	})
 }
 
 // The reader without Follow has got all its messages before it is closed.

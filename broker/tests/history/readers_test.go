@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
-	"strings"
 	"testing"
 	"time"
 
@@ -16,7 +15,6 @@ import (
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
 	"weida/internal/admin/status"
-	"weida/internal/cluster/feature"
 	"weida/internal/testbed/inprocess"
 	"weida/internal/testbed/relay"
 	"weida/internal/testbed/virtual"
@@ -421,23 +419,6 @@ func TestStreamTakesDeadLettersAndNoWorkers(t *testing.T) {
 		_, err = k.Next(r.Ctx)
 		r.expectCode(err, wire.QueueDeleted)
 	})
-}
-
-func TestHistoryWaitsForTheLastMember(t *testing.T) {
-	withReaders(t, control.QueueSpec{Replicas: 3}, func(r *readersRig) {
-		r.add(2)
-		spec := control.QueueSpec{Replicas: 3, History: control.HistoryLimits{Bytes: 1 << 20}}
-		res, err := r.Mutate(control.Mutation{Verb: control.Apply, Kind: control.KindQueue, Name: "q", Queue: &spec})
-		if text := fmt.Sprint(res.Err, err); !strings.Contains(text, "cluster version 9") {
-			r.T.Fatal(text)
-		}
-		rig.SupportVersion(&r.Configs[2], rig.Newest)
-		r.Restart(2)
-		r.AwaitNewestVersion()
-		r.MakeQueue("q", spec)
-		r.add(2)
-		r.expectRest(r.read("first", client.ReadOptions{}), 2)
-	}, rig.Only("n3", rig.AtVersion(feature.History-1)))
 }
 
 // An earlier release's backup begins with this request, and must not take the stream for empty.

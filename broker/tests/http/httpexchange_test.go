@@ -207,13 +207,3 @@ func TestHTTPExchangePermissions(t *testing.T) {
 		u.Want(http.StatusBadRequest, wire.InvalidResource, "POST", window, `{"routingKeys": []}`, admin.Header, "1")
 	})
 }
-
-func TestHTTPExchangesAndPrioritiesNeedClusterVersion(t *testing.T) {
-	t.Parallel()
-	virtual.Test(t, func(t *testing.T) {
-		u := rig.NewHTTP(t, 1, rig.AtVersion(control.DeliveryVersion)).Keyless(0)
-		u.Want(http.StatusConflict, wire.NeedsUpgrade, "POST", onX, "x")
-		u.Want(http.StatusConflict, wire.NeedsUpgrade, "POST", rig.OnQ+"?priority=1", "x")
-		u.Post(rig.OnQ+"?priority=0", "x")
-	})
-}

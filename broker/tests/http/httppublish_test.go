@@ -284,14 +284,6 @@ func TestHTTPAndGoProducerShareAnID(t *testing.T) {
 	})
 }
 
-func TestHTTPMessagesNeedClusterVersion(t *testing.T) {
-	t.Parallel()
-	virtual.Test(t, func(t *testing.T) {
-		r := rig.NewHTTP(t, 1, rig.AtVersion(control.OperationsVersion))
-		r.Keyless(0).Want(http.StatusConflict, wire.NeedsUpgrade, "POST", rig.OnQ, "x")
-	})
-}
-
 func TestHTTPMistakes(t *testing.T) {
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {

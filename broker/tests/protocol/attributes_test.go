@@ -51,33 +51,6 @@ func TestInvalidAttributesAreRefusedSingly(t *testing.T) {
 	})
 }
 
-// Below cluster version 5 each new feature is refused, and the streams go on.
-func TestAttributesNeedTheClusterVersion(t *testing.T) {
-	t.Parallel()
-	virtual.Test(t, func(t *testing.T) {
-		r := rig.NewFrames(t, rig.AtVersion(control.DeliveryVersion-1))
-		asked := r.Ask(&wire.AskVersion{Wanted: wire.DeliveryVersion})
-		if v := rig.Frame[*wire.Version](asked); v.Cluster != wire.DeliveryVersion-1 {
-			t.Errorf("%+v", v)
-		}
-		p := r.DemoProducer(wire.Stored(wire.Flushed))
-		p.Send(&wire.Publish{Seq: 1, Headers: oneHeader}, &wire.Publish{Seq: 2, Delay: 1})
-		p.Refused(1, wire.NeedsUpgrade)
-		p.Refused(2, wire.NeedsUpgrade)
-		p.Put(3, "a")
-		r.Ask(&wire.OpenReceive{Queue: "demo", Count: 1}).End(wire.NeedsUpgrade)
-		c := r.DemoConsumer("", 1)
-		d := c.Get(0, 1, "a")
-		c.Send(&wire.Settle{Attempt: 1, Term: d.Term, Verb: wire.Release, Delay: 1},
-			&wire.Extend{Attempt: 1, Term: d.Term, Timeout: 1})
-		a, b := rig.Frame[*wire.Settled](c), rig.Frame[*wire.Extended](c)
-		if a.Code != wire.NeedsUpgrade || b.Code != wire.NeedsUpgrade {
-			t.Errorf("%+v, %+v", a, b)
-		}
-		c.Settle(d, wire.Accept, wire.OK)
-	})
-}
-
 // A client of an older release gets no notices. While it does not read a large body, the next delivery times out
 // unwritten. The client never sees that one, and still gets as many deliveries as it has granted.
 func TestUnwrittenDeliveryTimesOut(t *testing.T) {

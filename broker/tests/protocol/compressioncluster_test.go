@@ -10,7 +10,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -42,26 +41,6 @@ func expectConsumed(r *rig.Cluster, c *client.Client, queue string, bodies [][]b
 			return
 		}
 	}
-}
-
-func TestCompressionNeedsEveryMember(t *testing.T) {
-	t.Parallel()
-	virtual.Test(t, func(t *testing.T) {
-		r := rig.NewCluster(t, 3, rig.Only("n3", rig.AtVersion(control.WrittenVersion)))
-		r.MakeQueue("q", rig.On("n1"))
-		spec := rig.Compressing("s2", rig.On("n1"))
-		res, _ := r.Mutate(control.Mutation{Verb: control.Apply, Kind: control.KindQueue, Name: "q", Queue: &spec})
-		if res.Err == nil || !strings.Contains(res.Err.Message, "spec.compression needs cluster version 7") {
-			t.Errorf("the spec: %v", res.Err)
-		}
-		body := rig.JSONBody(5000)
-		l := (&rig.Frames{Cluster: r.Cluster}).Ask(&wire.OpenProducer{
-			Queue: "q", Want: rig.Flushed,
-			Compresses: true,
-		}).Admitted()
-		publishFrame(l, wire.Publish{Seq: 1, Codec: wire.S2, OriginalLength: 5000}, rig.CompressedForm(t, wire.S2, body))
-		l.Refused(1, wire.NeedsUpgrade)
-	})
 }
 
 // Compressed messages are replicated as they are, pass a forwarding node, and reach a replica through a snapshot.

@@ -318,27 +318,6 @@ func TestRepeatedKeyOfAProducerWithAnID(t *testing.T) {
 	})
 }
 
-func TestKeysNeedTheirClusterVersion(t *testing.T) {
-	t.Parallel()
-	virtual.Test(t, func(t *testing.T) {
-		r := rig.NewHTTP(t, 1, rig.AtVersion(control.WrittenVersion))
-		spec := control.QueueSpec{Deduplication: control.Deduplication{Keys: 5}}
-		res, _ := r.Mutate(control.Mutation{Verb: control.Apply, Kind: control.KindQueue, Name: "q", Queue: &spec})
-		if res.Err == nil || !strings.Contains(res.Err.Message, "spec.deduplication needs cluster version 7") {
-			t.Errorf("the spec: %v", res.Err)
-		}
-		if list, err := r.Admin(0).Members(r.Ctx); err != nil || len(list.Features) > 0 {
-			t.Errorf("the members: %+v, %v", list, err)
-		}
-		r.Keyless(0).Want(http.StatusConflict, wire.NeedsUpgrade, "POST", rig.OnQ, "x", keyHeader, "k").Says(t,
-			"idempotency key")
-		expectRefusedKey(r.Cluster, r.Client(), "q", rig.Keyed("k", nil), wire.NeedsUpgrade)
-		l := (&rig.Frames{Cluster: r.Cluster.Cluster}).Ask(&wire.OpenProducer{Queue: "q", Want: rig.Flushed}).Admitted()
-		publishFrame(l, wire.Publish{Seq: 1, Key: "k"}, nil)
-		l.Refused(1, wire.NeedsUpgrade)
-	})
-}
-
 func TestInvalidKeys(t *testing.T) {
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {

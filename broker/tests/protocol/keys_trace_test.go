@@ -10,7 +10,6 @@ import (
 	"weida/broker/control"
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
-	"weida/internal/cluster/feature"
 	"weida/internal/testbed/virtual"
 	"weida/segment"
 )
@@ -54,17 +53,5 @@ func TestRepeatMayHaveOtherTraceHeaders(t *testing.T) {
 		isStoredAt(u.Post(sequence, "one", traceHeader, "1"), t, offset+1, false)
 		isStoredAt(u.Post(sequence, "one", traceHeader, "2"), t, offset+1, false)
 		u.Want(http.StatusConflict, wire.SequenceConflict, "POST", sequence, "two", traceHeader, "2")
-	})
-}
-
-// Below the cluster version, the log has no field that a released node cannot read.
-func TestTraceHeadersCountBelowTheirVersion(t *testing.T) {
-	t.Parallel()
-	virtual.Test(t, func(t *testing.T) {
-		r := rig.NewHTTP(t, 1, rig.AtVersion(feature.UntracedRepeats-1))
-		c, body := r.Client(), []byte("one")
-		r.ExpectKeyed(c, "q", traced("k", body, "a", 1), 0, false)
-		r.ExpectKeyed(c, "q", traced("k", body, "a", 1), 0, true)
-		expectRefusedKey(r.Cluster, c, "q", traced("k", body, "a", 2), wire.KeyConflict)
 	})
 }

@@ -17,7 +17,6 @@ import (
 	"weida/broker/internal/session"
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
-	"weida/internal/admin/status"
 	"weida/internal/testbed/tier"
 	"weida/internal/testbed/virtual"
 	"weida/segment"
@@ -42,17 +41,17 @@ func labelsInFiles(r *rig.Cluster, i int) (labels []string) {
 	return slices.Compact(labels)
 }
 
-// Medium bodies get files while a member is too old for them, and none once it is upgraded. Both kinds are peeked and
-// delivered after a restart. The leadership may move at any time, so the producers and the consumer have ids.
-func TestMediumBodiesNeedEveryMember(t *testing.T) {
+// Only a body above the medium size gets a file. All are peeked and delivered after a restart. The leadership may move
+// at any time, so the producer and the consumer have ids.
+func TestMediumBodiesGetNoFiles(t *testing.T) {
 	tier.Volume(t)
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
-		r := rig.NewCluster(t, 3, rig.Only("n3", rig.AtVersion(2)))
+		r := rig.NewCluster(t, 3)
 		r.MakeQueue("q", control.QueueSpec{Replicas: 3})
 		source, stored := newBodySource(t), make(map[uint64][]byte)
 		var files []string // the labels of the bodies that must have a file
-		publish := func(id string, segmentMax int) {
+		publish := func(id string) {
 			t.Helper()
 			p := r.Producer(r.Client(), "q", client.ProducerOptions{ID: id, Want: wire.Stored(wire.Flushed)})
 			for _, n := range []int{segment.InlineMax, segment.InlineMax + 1, segment.MediumMax, segment.MediumMax + 1} {
@@ -62,7 +61,8 @@ func TestMediumBodiesNeedEveryMember(t *testing.T) {
 				if err != nil || result.Outcome != client.OK || stored[result.Offset] != nil {
 					t.Fatalf("%s: %+v, %v", label, result, err)
 				}
-				if stored[result.Offset] = body; n > segmentMax {
+				stored[result.Offset] = body
+				if n > segment.MediumMax {
 					files = append(files, label)
 				}
 			}
@@ -75,13 +75,7 @@ func TestMediumBodiesNeedEveryMember(t *testing.T) {
 				}
 			}
 		}
-		publish("old", segment.InlineMax)
-		r.Stop(2)
-		rig.SupportVersion(&r.Configs[2], rig.Newest)
-		r.Start(2)
-		r.AwaitNewestVersion()
-		r.AwaitStatus(0, "health", func(s status.ClusterStatus) bool { return s.Healthy })
-		publish("new", segment.MediumMax)
+		publish("p")
 		r.StopAll()
 		r.StartAll()
 		rt, peeked := route{client: r.Client(), queue: "q"}, 0

@@ -10,7 +10,6 @@ import (
 	"weida/broker/control"
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
-	"weida/internal/cluster/feature"
 	"weida/internal/testbed/virtual"
 )
 
@@ -22,11 +21,8 @@ type forwardedQueue struct {
 	bytes  int64
 }
 
-func newForwardedQueue(t *testing.T, version uint32) *forwardedQueue {
-	r := rig.NewCluster(t, 3, rig.AtVersion(version))
-	for _, n := range r.Nodes {
-		r.Until("the version has risen", func() bool { return rig.ClusterVersionOf(n) == version })
-	}
+func newForwardedQueue(t *testing.T) *forwardedQueue {
+	r := rig.NewCluster(t, 3)
 	r.MakeQueue("q", control.QueueSpec{Replicas: 3})
 	r.LedBy("q", 0)
 	c, err := rig.PartsOf(r.Nodes[1]).DialAs(r.Ctx, r.Key.Fingerprint())
@@ -74,32 +70,23 @@ func (q *forwardedQueue) deliver(t *testing.T) {
 
 func TestForwardingNodeUsesItsOwnCopies(t *testing.T) {
 	t.Parallel()
-	for _, c := range []struct {
-		name             string
-		version          uint32
-		publish, deliver int64
-	}{
-		{"newest", rig.Newest, 2, 0},
-		{"earlier", feature.OwnCopies - 1, 3, 1},
-	} {
-		for _, size := range []int{300_000, 1_200_000} {
-			virtual.Run(t, fmt.Sprint(c.name, "-", size), func(t *testing.T) {
-				q := newForwardedQueue(t, c.version)
-				if got := q.crossings(func() { q.store(newBodySource(t).sized(4, size)) }); got != c.publish {
-					t.Errorf("a published body crossed the network %d times, want %d", got, c.publish)
-				}
-				if got := q.crossings(func() { q.deliver(t) }); got != c.deliver {
-					t.Errorf("a delivered body crossed the network %d times, want %d", got, c.deliver)
-				}
-			})
-		}
+	for _, size := range []int{300_000, 1_200_000} {
+		virtual.Run(t, fmt.Sprint(size), func(t *testing.T) {
+			q := newForwardedQueue(t)
+			if got := q.crossings(func() { q.store(newBodySource(t).sized(4, size)) }); got != 2 {
+				t.Errorf("a published body crossed the network %d times, want 2", got)
+			}
+			if got := q.crossings(func() { q.deliver(t) }); got != 0 {
+				t.Errorf("a delivered body crossed the network %d times, want 0", got)
+			}
+		})
 	}
 }
 
 func TestDamagedOwnCopyIsCompletedByTheLeader(t *testing.T) {
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
-		q := newForwardedQueue(t, rig.Newest)
+		q := newForwardedQueue(t)
 		q.store(newBodySource(t).sized(2, 1_200_000))
 		for _, name := range q.BodyFileNames(1) {
 			content, err := os.ReadFile(name)

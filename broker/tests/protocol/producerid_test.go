@@ -3,7 +3,6 @@ package protocol_test
 import (
 	"context"
 	"errors"
-	"fmt"
 	"sync"
 	"testing"
 
@@ -110,21 +109,11 @@ func TestProducerIdsAreBound(t *testing.T) {
 	})
 }
 
-// atEachVersion runs a test on one node at cluster version 1 and at 2.
-func atEachVersion(t *testing.T, test func(t *testing.T, r *rig.Frames, version uint32)) {
-	for version := uint32(1); version <= engine.ClaimsVersion; version++ {
-		virtual.Run(t, fmt.Sprint("version ", version), func(t *testing.T) {
-			r := rig.NewFrames(t, rig.AtVersion(version))
-			r.Until("the version is in effect", func() bool { return rig.ClusterVersionOf(r.Nodes[0]) == version })
-			test(t, r, version)
-		})
-	}
-}
-
 // A client that names no instance loses its stream to the next one that opens the id.
 func TestNewerRegistrationFencesOlder(t *testing.T) {
 	t.Parallel()
-	atEachVersion(t, func(t *testing.T, r *rig.Frames, version uint32) {
+	virtual.Test(t, func(t *testing.T) {
+		r := rig.NewFrames(t)
 		older := r.Named("svc")
 		older.Say(1, 1, "x")
 		older.StoredAt(1, 0)
@@ -134,17 +123,13 @@ func TestNewerRegistrationFencesOlder(t *testing.T) {
 		newer.Say(2, 2, "x")
 		newer.StoredAt(2, 1)
 		older.End(wire.ProducerFenced)
-		r.Replica("demo").Read(func(s *queue.State) {
-			if got, want := s.Snapshot()[0], byte(version+1); got != want {
-				t.Errorf("the snapshot has version %d, want %d", got, want)
-			}
-		})
 	})
 }
 
 func TestKnownSequenceWithOtherBody(t *testing.T) {
 	t.Parallel()
-	atEachVersion(t, func(_ *testing.T, r *rig.Frames, _ uint32) {
+	virtual.Test(t, func(t *testing.T) {
+		r := rig.NewFrames(t)
 		p := r.Named("svc")
 		p.Say(1, 1, "one")
 		p.StoredAt(1, 0)
@@ -181,7 +166,8 @@ func TestAcceptedAfterRetire(t *testing.T) {
 // A fenced instance cannot come back, and its attempt leaves the holder alone.
 func TestFencedInstanceStaysFenced(t *testing.T) {
 	t.Parallel()
-	atEachVersion(t, func(_ *testing.T, r *rig.Frames, version uint32) {
+	virtual.Test(t, func(t *testing.T) {
+		r := rig.NewFrames(t)
 		older := r.Instance(1, 0).Admitted()
 		newer := r.Instance(2, 0).Admitted()
 		older.End(wire.ProducerFenced)
@@ -196,9 +182,7 @@ func TestFencedInstanceStaysFenced(t *testing.T) {
 
 		r.Reopen()
 		r.Instance(1, 1).End(wire.ProducerFenced)
-		if version >= engine.ClaimsVersion { // it had sent sequence 1 too, and only the log tells whose is stored
-			r.Instance(1, 2).End(wire.ProducerFenced)
-		}
+		r.Instance(1, 2).End(wire.ProducerFenced) // it had sent sequence 1 too, and only the log tells whose is stored
 		again = r.Instance(2, 2).Admitted()
 		again.Say(1, 1, "x")
 		again.StoredAt(1, 0)
@@ -208,7 +192,8 @@ func TestFencedInstanceStaysFenced(t *testing.T) {
 // A queue that has forgotten a producer would store its retries a second time.
 func TestResumeOfForgottenProducer(t *testing.T) {
 	t.Parallel()
-	atEachVersion(t, func(_ *testing.T, r *rig.Frames, _ uint32) {
+	virtual.Test(t, func(t *testing.T) {
+		r := rig.NewFrames(t)
 		r.Instance(1, 0).Admitted().Say(1, 1, "x")
 		rig.Frame[*wire.Done](r.Ask(&wire.Retire{Queue: "demo", Producer: "svc"}))
 		r.Instance(1, 2).End(wire.UnknownProducer)
@@ -218,7 +203,8 @@ func TestResumeOfForgottenProducer(t *testing.T) {
 // Producers take one id from each other under load. Each ok has an offset of its own, and nothing else is stored.
 func TestSharedIDUnderLoad(t *testing.T) {
 	t.Parallel()
-	atEachVersion(t, func(t *testing.T, r *rig.Frames, _ uint32) {
+	virtual.Test(t, func(t *testing.T) {
+		r := rig.NewFrames(t)
 		c := r.Client()
 		var mu sync.Mutex
 		offsets := make(map[uint64]bool)
@@ -341,21 +327,5 @@ func TestAbandonedOpeningFencesNobody(t *testing.T) {
 		}
 		p.Say(1, 1, "x")
 		p.StoredAt(1, 0)
-	})
-}
-
-// Below cluster version 5 a retired id starts again, because older nodes cannot read the command with a tombstone.
-func TestRetireBelowDeliveryVersion(t *testing.T) {
-	t.Parallel()
-	virtual.Test(t, func(t *testing.T) {
-		const version = wire.DeliveryVersion - 1
-		r := rig.NewFrames(t, rig.AtVersion(version))
-		p := r.Named("p")
-		p.Say(1, 1, "one")
-		p.StoredAt(1, 0)
-		rig.Frame[*wire.Done](r.Ask(&wire.Retire{Queue: "demo", Producer: "p"}))
-		if again := r.Named("p"); again.Opened.Next != 1 {
-			t.Errorf("the id opens as %+v", again.Opened)
-		}
 	})
 }

@@ -38,17 +38,3 @@ func TestReplacedStreamStoresNothing(t *testing.T) {
 		second.End(wire.LeaderChanged)
 	})
 }
-
-// During an upgrade, a node forwards an older first frame, which cannot have an instance without a producer id.
-func TestInstanceWithoutIDIsForwardedDuringUpgrade(t *testing.T) {
-	t.Parallel()
-	virtual.Test(t, func(t *testing.T) {
-		r := &rig.Frames{Cluster: rig.NewCluster(t, 3, rig.Only("n1", rig.AtVersion(wire.MaintenanceVersion-1))).Cluster}
-		r.MakeQueue("far", rig.On("n1"))
-		p := r.OpenLine(r.ConnTo(1), &wire.Single{}, &wire.OpenProducer{
-			Queue: "far", Want: wire.Stored(wire.Flushed), Instance: 7, Resume: 1, Compresses: true,
-		}).Admitted()
-		p.Say(1, 0, "x")
-		p.StoredAt(1, 0)
-	})
-}

@@ -2,7 +2,6 @@ package protocol_test
 
 import (
 	"bytes"
-	"fmt"
 	"strings"
 	"sync"
 	"testing"
@@ -12,7 +11,6 @@ import (
 	"weida/broker/control"
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
-	"weida/internal/cluster/feature"
 	"weida/internal/testbed/inprocess"
 	"weida/internal/testbed/virtual"
 )
@@ -21,42 +19,37 @@ import (
 // not refused.
 func TestStopAtFailure(t *testing.T) {
 	t.Parallel()
-	for _, version := range []uint32{feature.PublishInOrder - 1, rig.Newest} {
-		virtual.Run(t, fmt.Sprint("version ", version), func(t *testing.T) {
-			r := rig.NewCluster(t, 1, inprocess.Seedless, rig.AtVersion(version))
-			r.MakeQueue("q", control.QueueSpec{Limits: control.QueueLimits{Bytes: 3000}})
-			conn, o := r.Client(0), client.ProducerOptions{Want: rig.Flushed, StopAtFailure: true}
-			p := r.Producer(conn, "q", o)
-			var mu sync.Mutex
-			stored := 0
-			for i := range 200 {
-				body := "short"
-				if i < 2 {
-					body = strings.Repeat("long", 500)
+	virtual.Test(t, func(t *testing.T) {
+		r := rig.NewCluster(t, 1, inprocess.Seedless)
+		r.MakeQueue("q", control.QueueSpec{Limits: control.QueueLimits{Bytes: 3000}})
+		conn, o := r.Client(0), client.ProducerOptions{Want: rig.Flushed, StopAtFailure: true}
+		p := r.Producer(conn, "q", o)
+		var mu sync.Mutex
+		stored := 0
+		for i := range 200 {
+			body := "short"
+			if i < 2 {
+				body = strings.Repeat("long", 500)
+			}
+			err := p.Send(r.Ctx, client.Message{Bytes: []byte(body)}, func(res client.Result) {
+				mu.Lock()
+				defer mu.Unlock()
+				if res.Outcome == client.OK {
+					stored++
+				} else if res.Outcome != client.Refused || res.Err.Code != wire.QueueFull {
+					t.Errorf("message %d: %+v", i, res)
 				}
-				err := p.Send(r.Ctx, client.Message{Bytes: []byte(body)}, func(res client.Result) {
-					mu.Lock()
-					defer mu.Unlock()
-					if res.Outcome == client.OK {
-						stored++
-					} else if res.Outcome != client.Refused || res.Err.Code != wire.QueueFull {
-						t.Errorf("message %d: %+v", i, res)
-					}
-				})
-				if err != nil {
-					break
-				}
+			})
+			if err != nil {
+				break
 			}
-			r.Check(p.Flush(r.Ctx))
-			if err := p.Send(r.Ctx, client.Message{}, nil); err == nil || stored != 1 || r.Live("q").In != 1 {
-				t.Errorf("%d are confirmed, the queue has %d, and the next Send returns %v", stored, r.Live("q").In, err)
-			}
-			r.Publish(r.Producer(conn, "q", o), client.Message{Bytes: []byte("short")})
-			if rig.ClusterVersionOf(r.Nodes[0]) != version {
-				t.Error("the node is at another version")
-			}
-		})
-	}
+		}
+		r.Check(p.Flush(r.Ctx))
+		if err := p.Send(r.Ctx, client.Message{}, nil); err == nil || stored != 1 || r.Live("q").In != 1 {
+			t.Errorf("%d are confirmed, the queue has %d, and the next Send returns %v", stored, r.Live("q").In, err)
+		}
+		r.Publish(r.Producer(conn, "q", o), client.Message{Bytes: []byte("short")})
+	})
 }
 
 // slowBody is a seekable body whose first pass takes a second for each read.

@@ -96,9 +96,7 @@ func TestReusedOffsetIsNotRemoved(t *testing.T) {
 func TestAcknowledgeLossIsRefused(t *testing.T) {
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
-		r := rig.NewHTTP(t, 1, rig.AtVersion(control.MaintenanceVersion-1))
-		r.Keyless(0).Want(http.StatusConflict, wire.NeedsUpgrade, "POST", acknowledgePath, "").
-			Says(t, "needs cluster version 7, and the cluster is at version 6")
+		r := rig.NewHTTP(t, 1)
 		r.AddClient("app", control.ClientSpec{Publish: []string{"q"}, Consume: []string{"q"}}, "app")
 		r.Bearer(0, rig.TokenOf("app")).Want(http.StatusForbidden, wire.NotAllowed, "POST", acknowledgePath, "",
 			admin.Header, "1")

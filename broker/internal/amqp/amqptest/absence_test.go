@@ -14,7 +14,6 @@ import (
 	"weida/internal/testbed/inprocess"
 	"weida/internal/testbed/relay"
 	"weida/internal/testbed/virtual"
-	"weida/internal/testhook"
 )
 
 // The subscribers of these tests use the third node, and the publishers the first.
@@ -356,32 +355,27 @@ func TestAbsenceOfAnotherNodeClosesNoSubscriber(t *testing.T) {
 // The publisher's node keeps 4 MiB. A quiet subscriber does not pay for the busy one.
 func TestCopiesBeyondTheBoundCloseTheSubscriber(t *testing.T) {
 	t.Parallel()
-	for _, version := range []uint32{10, 11} { // a node without notes reports the gap when its link is back
-		virtual.Test(t, func(t *testing.T) {
-			a := startAbsence(t, func(c *broker.Config) {
-				c.Memory = 128 << 20
-				testhook.Of(c).VersionLimit = version
-			})
-			a.pause(7*time.Second, func() { a.publish(1, 11) })
-			a.wantEvents(1, 11)
-			large := amqp091.Publishing{Body: make([]byte, 1<<20)}
-			quiet := a.subscribe(a.bystander, "unused")
-			time.Sleep(5 * time.Second) // until the links are back, the two pauses would count as one
-			a.pause(7*time.Second, func() {
-				for n := range 10 {
-					confirm, err := a.p.PublishWithDeferredConfirm("events", "", false, false, large)
-					a.Check(err)
-					a.p.await(confirm, true)
-					a.p.store("", "unused", numbered(n))
-				}
-			})
-			a.wantClosed()
+	virtual.Test(t, func(t *testing.T) {
+		a := startAbsence(t, func(c *broker.Config) { c.Memory = 128 << 20 })
+		a.pause(7*time.Second, func() { a.publish(1, 11) })
+		a.wantEvents(1, 11)
+		large := amqp091.Publishing{Body: make([]byte, 1<<20)}
+		quiet := a.subscribe(a.bystander, "unused")
+		time.Sleep(5 * time.Second) // until the links are back, the two pauses would count as one
+		a.pause(7*time.Second, func() {
 			for n := range 10 {
-				a.expect(quiet, false, n)
+				confirm, err := a.p.PublishWithDeferredConfirm("events", "", false, false, large)
+				a.Check(err)
+				a.p.await(confirm, true)
+				a.p.store("", "unused", numbered(n))
 			}
-			a.wantOpen()
 		})
-	}
+		a.wantClosed()
+		for n := range 10 {
+			a.expect(quiet, false, n)
+		}
+		a.wantOpen()
+	})
 }
 
 // A node that is cut off from all others cannot learn what it misses.

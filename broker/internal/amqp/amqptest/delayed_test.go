@@ -10,7 +10,6 @@ import (
 	"weida/broker"
 	"weida/broker/client"
 	"weida/broker/wire"
-	"weida/internal/cluster/feature"
 	"weida/internal/testbed/inprocess"
 	"weida/internal/testbed/virtual"
 	"weida/internal/testhook"
@@ -317,26 +316,6 @@ func delayedGroups(h hostRig) {
 	h.Check(first.Ack(false))
 	h.expectAt(deliveries, 1, time.Now())
 	h.expectAt(deliveries, 2, time.Now())
-}
-
-func TestDelaysNeedTheirClusterVersion(t *testing.T) {
-	virtual.Test(t, func(t *testing.T) {
-		h := newHost(start(t, 1, func(c *broker.Config) { testhook.Of(c).VersionLimit = feature.DelayedExchanges - 1 }))
-		h.declare("q", true, nil)
-		timed := func(at time.Time) amqp091.Publishing {
-			return amqp091.Publishing{Body: []byte("0"), Headers: amqp091.Table{"x-opt-delivery-time": at}}
-		}
-		p := h.publisher(h.conn)
-		p.store("", "q", timed(time.Now().Add(-time.Hour)))
-		h.take(h.ch, "q", false, 0)
-		p.wantException("", "q", timed(time.Now().Add(time.Hour)), 406, "cluster version 11")
-		c := h.Client()
-		defer c.Close()
-		if h.publishWithHeader(c, "weida-due", time.Now().Add(time.Hour).Format(time.RFC3339)) == nil {
-			t.Error("a due time is ignored")
-		}
-		h.wantException(h.declareDelayed("later"), 506, "cluster version 11")
-	})
 }
 
 // The system's clock is an hour ahead of the cluster's.

@@ -43,6 +43,9 @@ func AtVersion(version uint32) inprocess.Option {
 	return func(c *broker.Config) { SupportVersion(c, version) }
 }
 
+// Holding makes a node hold the cluster version at that of the previous release.
+func Holding(c *broker.Config) { c.HoldVersion = control.MinClusterVersion }
+
 // On is the spec of a queue with a replica on each of the nodes.
 func On(nodes ...string) control.QueueSpec {
 	return control.QueueSpec{Replicas: len(nodes), Placement: control.PlacementSpec{Nodes: nodes}}
@@ -85,15 +88,6 @@ func (r *Cluster) LedBy(queue string, i int) {
 		live, ok := r.Nodes[i].Live(r.Queue(queue).Metadata.UID)
 		return ok && live.Leader == name
 	})
-}
-
-// Upgrade waits for cluster version 7, and restarts some nodes as the present build.
-func (r *Cluster) Upgrade(nodes ...int) {
-	for _, i := range nodes {
-		r.Until("version 7", func() bool { return ClusterVersionOf(r.Nodes[i]) == control.MaintenanceVersion })
-		SupportVersion(&r.Configs[i], control.MaxClusterVersion)
-		r.Restart(i)
-	}
 }
 
 // NonLeader returns the address of a node that redirects requests for the queue.

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"weida/broker"
+	"weida/broker/control"
 	"weida/broker/engine"
 	"weida/broker/internal/nodeparts"
 	"weida/broker/internal/operations"
@@ -27,6 +28,16 @@ func SmallSegments(c *broker.Config) { testhook.Of(c).SegmentBytes = 512 << 10 }
 
 // SupportVersion makes a node act as a build that supports at most that cluster version; 0 is this build.
 func SupportVersion(c *broker.Config, version uint32) { testhook.Of(c).VersionLimit = version }
+
+// FoundedAt makes a new cluster begin as if a release of that cluster version had founded it. The cluster is then
+// upgraded at once. Without seeds, that release may also have committed further commands.
+func FoundedAt(version uint32, commands ...control.Command) func(*broker.Config) {
+	entries := [][]byte{control.Command{Raise: &control.Raise{To: version}}.Append(nil)}
+	for _, command := range commands {
+		entries = append(entries, command.Append(nil))
+	}
+	return func(c *broker.Config) { testhook.Of(c).FirstEntries = entries }
+}
 
 // StallHTTPAfter sets how long the body of an HTTP message request may pause.
 func StallHTTPAfter(c *broker.Config, d time.Duration) { testhook.Of(c).HTTPStall = d }

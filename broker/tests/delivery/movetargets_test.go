@@ -14,25 +14,15 @@ import (
 	"weida/broker/wire"
 	"weida/internal/admin/adminclient"
 	"weida/internal/admin/status"
-	"weida/internal/cluster/feature"
 	"weida/internal/testbed/inprocess"
 	"weida/internal/testbed/virtual"
 )
 
-// upgradeLastNode restarts the third node as this build, and waits until all nodes have the newest cluster version.
-func upgradeLastNode(c *inprocess.Cluster) {
-	rig.SupportVersion(&c.Configs[2], rig.Newest)
-	c.Restart(2)
-	(&rig.Cluster{Cluster: c}).AwaitNewestVersion()
-}
-
-// A leader of an earlier release does not tell the size of its bodies, so the headers in a target count as bodies. The
-// dry run and the real run agree, and neither pushes a message out.
-func TestMoveCountsATargetsHeadersInAMixedCluster(t *testing.T) {
+// The headers in a target do not count as bodies. The dry run and the real run agree, and neither pushes a message out.
+func TestMoveCountsOnlyATargetsBodies(t *testing.T) {
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
-		r := rig.StartLevers(t, 3, rig.Only("n3", rig.AtVersion(feature.BodyBytes-1)))
-		r.Until("the version is agreed", func() bool { return rig.ClusterVersionOf(r.Nodes[0]) == feature.BodyBytes-1 })
+		r := rig.StartLevers(t, 3)
 		job := client.Message{Bytes: []byte("job"), Headers: wire.Headers{{Key: "trace", Value: strings.Repeat("a", 100)}}}
 		for name, limit := range map[string]uint64{"short": 5, "exact": 9, "long": 1000} {
 			spec := rig.On("n3")
@@ -66,24 +56,16 @@ func TestMoveCountsATargetsHeadersInAMixedCluster(t *testing.T) {
 			}
 		}
 		transfer("short", false)
-		transfer("exact", false)
 		transfer("long", true)
-		upgradeLastNode(r.Cluster)
-		transfer("short", false)
 		transfer("exact", true)
 	})
 }
 
-// A node of an earlier release takes only one requester from a reply, so the dead letter waits for the upgrade.
-func TestDeadLetterWithTwoReplyAddressesWaitsInAMixedCluster(t *testing.T) {
+func TestDeadLetterReachesTwoReplyAddresses(t *testing.T) {
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
-		c := inprocess.Start(t, 3, inprocess.AdminPort, rig.Only("n3", rig.AtVersion(feature.SeveralDeadReplies-1)),
-			func(c *broker.Config) {
-				c.AMQP = broker.AMQPListener{Listen: "127.0.0.1:0", Declare: "admin", Guest: true}
-			})
-		c.Until("the version is agreed", func() bool {
-			return rig.ClusterVersionOf(c.Nodes[0]) == feature.SeveralDeadReplies-1
+		c := inprocess.Start(t, 3, inprocess.AdminPort, func(c *broker.Config) {
+			c.AMQP = broker.AMQPListener{Listen: "127.0.0.1:0", Declare: "admin", Guest: true}
 		})
 		ch := rig.ShopChannel(c, 0, "guest:guest")
 		c.Check(ch.ExchangeDeclare("delay", "fanout", true, false, false, false, nil))
@@ -120,14 +102,6 @@ func TestDeadLetterWithTwoReplyAddressesWaitsInAMixedCluster(t *testing.T) {
 
 		toBoth := amqp091.Publishing{MessageId: "both", Headers: amqp091.Table{"CC": []any{addresses[1]}}}
 		c.Check(ch.Publish("delay", addresses[0], false, false, toBoth))
-		c.Check(ch.Publish("delay", addresses[1], false, false, amqp091.Publishing{MessageId: "one"}))
-		wantReply(1, "one")
-		wantReply(0, "nothing")
-		if live := c.Live("shop/delay"); live.Dead != 1 || !strings.Contains(live.DeadLetterTrouble, "cluster version 10") {
-			t.Fatalf("%d dead letters wait: %s", live.Dead, live.DeadLetterTrouble)
-		}
-
-		upgradeLastNode(c)
 		for node := range replies {
 			wantReply(node, "both")
 			wantReply(node, "nothing")
