@@ -115,9 +115,6 @@ func (a *applier) loadSnapshot(s *wal.SnapshotReader, past *pastMembership) erro
 
 // restoreMachine replaces the machine's state, and retains the bodies that the new state holds.
 func (a *applier) restoreMachine(src Source) error {
-	if !a.holder {
-		return errNoHolder
-	}
 	if err := a.machine.Restore(src); err != nil {
 		return err
 	}
@@ -127,13 +124,7 @@ func (a *applier) restoreMachine(src Source) error {
 
 // retainHeld retains every body that the machine's state holds.
 func (a *applier) retainHeld() {
-	if a.runs == nil {
-		for ref := range a.machine.Bodies {
-			a.log.Retain(ref)
-		}
-		return
-	}
-	held := a.runs.HeldBodies()
+	held := a.machine.Snapshot()
 	for first, n := range held.Bodies {
 		a.retainRun(first, n)
 	}

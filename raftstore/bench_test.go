@@ -12,6 +12,7 @@ import (
 
 // nothing is a machine that keeps nothing, so that only the group's own cost is measured.
 type nothing struct {
+	BaseMachine
 	mu   sync.Mutex
 	cond *sync.Cond
 	m    Marks
@@ -27,9 +28,8 @@ func (n *nothing) Appended(uint64, Term, Index) {}
 func (n *nothing) Dropped(_ uint64, o Outcome)  { panic(o.Err) }
 func (n *nothing) Apply(Term, Index, []Item)    {}
 func (n *nothing) Role(Role, Term, Leader)      {}
-func (n *nothing) Snapshot() Source             { return fixture.Snapshot{} }
+func (n *nothing) Snapshot() BodySource         { return fixture.Snapshot{} }
 func (n *nothing) Restore(Source) error         { return nil }
-func (n *nothing) Bodies(func(BodyRef) bool)    {}
 func (n *nothing) Moved(m Marks) {
 	n.mu.Lock()
 	n.m = m

@@ -124,7 +124,7 @@ func (g *groupBase) OpenBody(c segment.Commit) (BodyReader, error) {
 	return r, nil
 }
 
-// EachBodyFrom is wal.Log.EachBodyFrom.
+// EachBodyFrom implements Group.
 func (g *groupBase) EachBodyFrom(first BodyRef, fn func(ref BodyRef, payload []byte) bool) {
 	g.log.EachBodyFrom(first, fn)
 }

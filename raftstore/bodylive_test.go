@@ -65,8 +65,7 @@ func (m lockedKV) Apply(t Term, i Index, items []Item)  { m.do(func() { m.kv.App
 func (m lockedKV) Moved(now Marks)                      { m.do(func() { m.kv.Moved(now) }) }
 func (m lockedKV) Role(r Role, t Term, l Leader)        { m.do(func() { m.kv.Role(r, t, l) }) }
 func (m lockedKV) Halted(err error)                     { m.do(func() { m.kv.Halted(err) }) }
-func (m lockedKV) Bodies(yield func(BodyRef) bool)      { m.do(func() { m.kv.Bodies(yield) }) }
-func (m lockedKV) Snapshot() (s Source)                 { m.do(func() { s = m.kv.Snapshot() }); return s }
+func (m lockedKV) Snapshot() (s BodySource)             { m.do(func() { s = m.kv.Snapshot() }); return s }
 
 func (m lockedKV) Restore(s Source) (err error) { m.do(func() { err = m.kv.Restore(s) }); return err }
 

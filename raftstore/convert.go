@@ -27,7 +27,6 @@ var (
 	errOwnersLog = errors.New("the log was written by a single owner; to replicate it, open it with a Genesis " +
 		"that lists only this replica, then add the other members")
 	errOwnersLogChanged = errors.New("the log holds a membership change, but its snapshot names no members")
-	errNoHolder         = errors.New("the machine does not implement Holder, which snapshots require")
 )
 
 // pastMembership is what a log shows of the group that wrote it.
@@ -42,9 +41,6 @@ func nextEpoch(log *wal.Log) Term { return max(log.HardState().Term, log.Last().
 
 // convert appends an empty entry of term t, and commits a snapshot of the group's new kind at the entry.
 func (a *applier) convert(t Term) error {
-	if !a.holder {
-		return errNoHolder
-	}
 	if err := a.appendEpoch(t); err != nil {
 		return err
 	}

@@ -14,7 +14,7 @@ const (
 	hungTimeouts = 5
 )
 
-// OverdueTicks is how long an entry waits at a leader whose voters are out of space before Waiter.Overdue reports it.
+// OverdueTicks is how long an entry waits at a leader whose voters are out of space before Machine.Overdue is told.
 // Space is usually freed within that time.
 const OverdueTicks = 50
 

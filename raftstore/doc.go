@@ -61,7 +61,7 @@
 // A replica whose log may have lost acknowledged entries in a power cut is recovering (Replication.Recovering). It
 // neither votes nor acknowledges until it has copied and flushed the log of a confirmed leader or, without one, the
 // best log of all voters. If a majority was recovering, the term jumps by LossTerms, and every replica's machine is
-// told of the possible loss before the next entry (see LossRecorder).
+// told of the possible loss before the next entry (see Machine.Lost).
 //
 // # Replicas that differ
 //
@@ -92,9 +92,9 @@
 //
 // On a full disk proposals are refused, and appends from peers are dropped like a loss in the network. Both resume when
 // there is free space. A failed write or flush makes the group read-only on this node until it is opened again (see
-// Halter). It is never retried, because the kernel may have lost the data. Earlier evidence remains valid, bodies can
-// still be read, and a leader tells the others to elect a successor. A leader whose disk stalls transfers its
-// leadership. Host.Failed reports that the node's storage as a whole has failed, and the process must then exit.
+// Machine.Halted). It is never retried, because the kernel may have lost the data. Earlier evidence remains valid,
+// bodies can still be read, and a leader tells the others to elect a successor. A leader whose disk stalls transfers
+// its leadership. Host.Failed reports that the node's storage as a whole has failed, and the process must then exit.
 //
 // # Parts
 //

@@ -60,7 +60,7 @@ const (
 	// RecoveredFromLeader: the replica has copied the log of the leader on Node up to Index, and takes part again.
 	RecoveredFromLeader EventKind = "recovered_from_leader"
 	// RecoveredFromBestLog: the group had no leader. The replica has copied the best log, which is on Node and ends at
-	// Index, and takes part again. Whether confirmed entries may be gone is told by LossRecorder.
+	// Index, and takes part again. Whether confirmed entries may be gone is told by Machine.Lost.
 	RecoveredFromBestLog EventKind = "recovered_from_best_log"
 	// ReplicasDiffer: the log or the state of the replica on Node differs from this one's at Index. The one that a
 	// majority contradicts halts with ErrDiverged.

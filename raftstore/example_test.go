@@ -13,6 +13,7 @@ import (
 
 // counter is a Machine that adds up its commands. Its group calls it on one goroutine.
 type counter struct {
+	raftstore.BaseMachine
 	sum     int
 	pending raftstore.Index // the entry of the last proposal, until that is flushed and applied
 	done    chan error      // gets the outcome of each proposal
@@ -37,7 +38,9 @@ func (c *counter) Moved(m raftstore.Marks) {
 
 func (c *counter) Role(raftstore.Role, raftstore.Term, raftstore.Leader) {}
 
-func (c *counter) Snapshot() raftstore.Source { return strings.NewReader(strconv.Itoa(c.sum)) }
+func (c *counter) Snapshot() raftstore.BodySource {
+	return raftstore.PlainSnapshot(strconv.Itoa(c.sum))
+}
 
 func (c *counter) Restore(from raftstore.Source) (err error) {
 	var text strings.Builder
@@ -46,9 +49,6 @@ func (c *counter) Restore(from raftstore.Source) (err error) {
 	}
 	return err
 }
-
-// Bodies makes the counter a Holder, without which its log would never be trimmed. It holds no bodies.
-func (c *counter) Bodies(func(raftstore.BodyRef) bool) {}
 
 // add opens a directory, adds a number to the counter in it, and returns the sum.
 func add(dir string, n byte) int {

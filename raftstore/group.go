@@ -31,11 +31,26 @@ type Group interface {
 	// NewBody starts a body of n bytes (n > segment.InlineMax) in a file of its own, and allocates its ref. The caller
 	// writes the bytes, and ends with Finish or Abort.
 	NewBody(n int64) (BodyWriter, error)
+	// KeepBody returns the name and the writer of a new copy of a body of n bytes, which this node forwards to the leader.
+	// That spares the body the way back. The writer is nil if the node's copies would then exceed limit bytes, or if the
+	// group has one owner. The caller closes it. A copy that no leader names is dropped after seconds.
+	KeepBody(n, limit int64) (KeptBody, io.WriteCloser)
+	// NewKeptBody is NewBody for a body that a node has kept, unless kept is nil; see Item.Kept.
+	NewKeptBody(n int64, kept *KeptBody) (BodyWriter, error)
 	// OpenBody opens a body named by an applied item. Bytes are verified before they are returned.
 	OpenBody(segment.Commit) (BodyReader, error)
+	// EachBodyFrom is wal.Log.EachBodyFrom. It reads consecutive bodies at once.
+	EachBodyFrom(first BodyRef, fn func(ref BodyRef, payload []byte) bool)
 	// Release says that a body is settled, so its space may be freed once a snapshot covers it. The machine calls it on
 	// the shard, once for each body.
 	Release(BodyRef)
+	// ReleaseRun is Release for n bodies with consecutive refs.
+	ReleaseRun(first BodyRef, n uint64)
+	// Confirm is Raft's ReadIndex. It calls done once, on the shard, when a majority has acknowledged this replica as
+	// leader after the call, and everything that was committed at the call is applied here. The machine's state is then
+	// not stale. If the leadership is lost first, done gets a *NotLeaderError or the reason why the group stopped. If
+	// Confirm returns an error, done is never called. An owner calls done at once, because no other node can lead.
+	Confirm(done func(error)) error
 	// Reconfigure asks the leader for a change of membership or leadership. Status shows when it is done. On an error
 	// nothing was begun: ErrNoGroup (a group with one owner), *NotLeaderError, ErrChangePending, *ChangeError.
 	Reconfigure(Change) error
@@ -71,7 +86,7 @@ type Batch struct {
 	Alone bool
 	// Written lets the replicas acknowledge the batch's entry once it is written, before it is flushed. Batches that
 	// differ in it never share an entry. Set it only if every node that has or may get a replica reads written entries.
-	// An owner flushes as usual, but reports a possible loss after a power cut to a LossRecorder.
+	// An owner flushes as usual, but reports a possible loss after a power cut to Machine.Lost.
 	Written bool
 	// Free is called once, on the shard, when the group no longer reads the batch's buffers; may be nil.
 	Free func()
@@ -243,6 +258,8 @@ type BodyReader interface {
 	io.ReadCloser
 	io.WriterTo
 	Length() int64
+	// Bytes returns the whole body if it is in memory, and nil otherwise. The caller must not change it.
+	Bytes() []byte
 }
 
 // Source is a snapshot's content.
@@ -296,7 +313,7 @@ func (e *ChangeError) Error() string {
 	return fmt.Sprintf("group %d: %s; nothing was changed", uint64(e.Group), e.Reason)
 }
 
-// BodySource is implemented by the Source of a machine that holds bodies. A replica that installs the snapshot also
+// BodySource is a machine's snapshot, with the bodies that its state holds. A replica that installs the snapshot also
 // fetches these bodies.
 type BodySource interface {
 	Source

@@ -38,18 +38,14 @@ type groupEnv struct {
 	handle  *groupHandle
 	log     *wal.Log
 	writes  *wal.Background // is nil until the group joins its shard
-	machine fullMachine
-	holder  bool          // the machine implements Holder; otherwise the group takes no snapshots
-	runs    historyHolder // the machine, or nil if it is none
+	machine Machine
 }
 
 // newGroupEnv builds the groupEnv and the groupHandle of a group inside its groupBase.
 func newGroupEnv(h *Host, g shardGroup, id GroupID, log *wal.Log, m Machine) *groupEnv {
 	e, handle := &g.common().ownEnv, &g.common().ownHandle
 	*handle = groupHandle{shard: h.shardOf(id), group: g}
-	*e = groupEnv{id: id, host: h, shard: handle.shard, handle: handle, log: log}
-	e.machine, e.holder = adaptMachine(m)
-	e.runs, _ = m.(historyHolder)
+	*e = groupEnv{id: id, host: h, shard: handle.shard, handle: handle, log: log, machine: m}
 	log.SetWaker(e.shard)
 	return e
 }
@@ -93,7 +89,7 @@ func (g *groupBase) common() *groupBase { return g }
 
 // init connects the parts. The group refuses proposals until its inbox is opened.
 func (g *groupBase) init(e *groupEnv, onHalt func()) {
-	g.groupEnv, g.snap.machine = e, e.runs
+	g.groupEnv, g.snap.machine = e, e.machine
 	g.applier = applier{groupEnv: e, snap: &g.snap}
 	g.state = groupState{groupEnv: e, inbox: &g.proposals.inbox, onHalt: onHalt}
 	g.proposals = proposalQueue{groupEnv: e, inbox: inbox{closed: errOpening}}
@@ -142,7 +138,7 @@ func (g *groupBase) holds(c segment.Commit) bool {
 // reclaim releases the bodies that an aborted install retained. The log keeps those that the machine holds, the
 // settled ones that no snapshot covers yet, and those that were fetched, for the next install.
 func (g *groupBase) reclaim() {
-	if !g.holder || g.state.halted() || g.state.closed() {
+	if g.state.halted() || g.state.closed() {
 		return
 	}
 	g.log.ReleaseAll()
@@ -157,7 +153,7 @@ func (g *groupBase) reclaim() {
 // Release implements Group.
 func (g *groupBase) Release(ref BodyRef) { g.ReleaseRun(ref, 1) }
 
-// ReleaseRun is Release for n bodies with consecutive refs.
+// ReleaseRun implements Group.
 func (g *groupBase) ReleaseRun(first BodyRef, n uint64) {
 	g.snap.released(first, n)
 	g.tasks.space.changed = true

@@ -19,24 +19,20 @@ import (
 
 // runMachine keeps every body as a history. A command without a body cuts that many of the oldest.
 type runMachine struct {
+	BaseMachine
 	t     *testing.T
 	group Group
 	runs  []fixture.Run
 }
 
-var _ historyHolder = (*runMachine)(nil)
+func (m *runMachine) Attach(g Group)              { m.group = g }
+func (*runMachine) Appended(uint64, Term, Index)  {}
+func (m *runMachine) Dropped(_ uint64, o Outcome) { m.t.Errorf("dropped: %v", o.Err) }
+func (*runMachine) Moved(Marks)                   {}
+func (*runMachine) Role(Role, Term, Leader)       {}
+func (*runMachine) ListedBodies() (uint64, bool)  { return 0, true }
 
-func (m *runMachine) Attach(g Group)                { m.group = g }
-func (*runMachine) Appended(uint64, Term, Index)    {}
-func (m *runMachine) Dropped(_ uint64, o Outcome)   { m.t.Errorf("dropped: %v", o.Err) }
-func (*runMachine) Moved(Marks)                     {}
-func (*runMachine) Role(Role, Term, Leader)         {}
-func (m *runMachine) Bodies(func(BodyRef) bool)     { m.t.Error("the bodies are visited one by one") }
-func (*runMachine) ListedBodies() (uint64, bool)    { return 0, true }
-func (*runMachine) DiscardAbsent(*LogReader) uint64 { return 0 }
-func (m *runMachine) Snapshot() Source              { return m.HeldBodies() }
-
-func (m *runMachine) HeldBodies() BodySource {
+func (m *runMachine) Snapshot() BodySource {
 	b, err := json.Marshal(m.runs)
 	if err != nil {
 		m.t.Error(err)
@@ -55,7 +51,7 @@ func (m *runMachine) Apply(_ Term, _ Index, items []Item) {
 		if !it.HasBody {
 			n, _ := strconv.ParseUint(string(it.Command), 10, 64)
 			run := &m.runs[0]
-			m.group.(shardGroup).common().ReleaseRun(run.First, n)
+			m.group.ReleaseRun(run.First, n)
 			run.First.Seq, run.N = run.First.Seq+n, run.N-n
 		} else if n := len(m.runs); n > 0 && m.runs[n-1].First.Term == it.Body.Ref.Term {
 			if m.runs[n-1].N++; it.Body.Ref.Seq != m.runs[n-1].First.Seq+m.runs[n-1].N-1 {

@@ -6,13 +6,16 @@ import (
 	"weida/fsync/memfs"
 )
 
-// commitList is a Tracker.
-type commitList []Index
+// commitList is a machine that records the commit indexes of its leader.
+type commitList struct {
+	*kv
+	commits *[]Index
+}
 
-func (l *commitList) LeaderCommitted(commit Index) { *l = append(*l, commit) }
+func (l commitList) LeaderCommitted(commit Index) { *l.commits = append(*l.commits, commit) }
 
 // The first append to a restarted follower covers what it missed. An entry that it gets live is not committed yet.
-func TestTrackerTellsMissedEntriesFromNewOnes(t *testing.T) {
+func TestLeaderCommittedTellsMissedEntriesFromNewOnes(t *testing.T) {
 	c, lead := threeNodes(t, 71)
 	follower := c.rest(lead)[0]
 	c.crash(follower, false, memfs.KeepAll)
@@ -21,12 +24,9 @@ func TestTrackerTellsMissedEntriesFromNewOnes(t *testing.T) {
 	missed := lead.kvs[1].lastI
 	c.start(follower)
 	c.open(follower, 1, nil)
-	var commits commitList
+	var commits []Index
 	r := c.group(follower, 1)
-	r.machine, _ = adaptMachine(struct {
-		*kv
-		Tracker
-	}{follower.kvs[1], &commits})
+	r.machine = commitList{follower.kvs[1], &commits}
 	c.tick(10)
 	if len(commits) == 0 || commits[0] != missed || follower.kvs[1].lastI != missed {
 		t.Fatalf("the follower applied %d and was told %v; it missed %d", follower.kvs[1].lastI, commits, missed)

@@ -100,9 +100,7 @@ func (o *owner) start(opts OwnerOptions) error {
 	if past.replicated && !recovers && (!opts.Dissolved || past.joint || len(past.members) != 1) {
 		return errNotDissolved
 	}
-	if o.holder {
-		o.log.Trim() // the live bodies are known, so a trim that a crash interrupted can finish
-	}
+	o.log.Trim() // the live bodies are known, so a trim that a crash interrupted can finish
 	if err := o.raiseEpoch(&past, &opts); err != nil {
 		return err
 	}
@@ -144,12 +142,7 @@ func (o *owner) raiseEpoch(past *pastMembership, opts *OwnerOptions) (err error)
 // takeOver converts the loaded log into an owner's. The snapshot of the conversion records what was discarded.
 func (o *owner) takeOver(r *Recovery) error {
 	last, reader := o.last, LogReader{Log: o.log}
-	var discarded uint64
-	if o.runs != nil {
-		discarded = o.runs.DiscardAbsent(&reader)
-	} else {
-		discarded = o.machine.Discard(reader.Lacks)
-	}
+	discarded := o.machine.DiscardAbsent(&reader)
 	if reader.Err != nil {
 		return reader.Err
 	}
@@ -399,7 +392,7 @@ func (o *owner) nodeChanged(n NodeID) bool { return n == o.host.o.Node }
 // ownerSnapshots is the snapshotHooks of an owner, whose snapshot holds only the machine's state.
 type ownerSnapshots struct{}
 
-func (ownerSnapshots) tryBegin() bool         { return true }
-func (ownerSnapshots) wrap(src Source) Source { return src }
-func (ownerSnapshots) end()                   {}
-func (ownerSnapshots) committed(wal.Mark)     {}
+func (ownerSnapshots) tryBegin() bool             { return true }
+func (ownerSnapshots) wrap(src BodySource) Source { return src }
+func (ownerSnapshots) end()                       {}
+func (ownerSnapshots) committed(wal.Mark)         {}

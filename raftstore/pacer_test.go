@@ -13,7 +13,7 @@ import (
 	"weida/segment"
 )
 
-// PayloadBacklog implements PayloadBacklogger: the backlog is what the test has not delivered yet.
+// PayloadBacklog implements Transport: the backlog is what the test has not delivered yet.
 func (n *node) PayloadBacklog(to NodeID, _ int) (bytes int) {
 	for _, p := range n.c.net {
 		if p.kind == "payload" && p.from == n.id && p.to == to {

@@ -6,14 +6,6 @@ import (
 	"weida/segment"
 )
 
-// PayloadBacklogger is an optional interface of a Transport. With it, a host keeps the payload frames that wait for one
-// node and shard below 4 MiB, however many groups share the shard.
-type PayloadBacklogger interface {
-	// PayloadBacklog returns the bytes that Payload has queued and not yet sent. It is called on shards and must
-	// not block.
-	PayloadBacklog(to NodeID, shard int) int
-}
-
 const (
 	// backlogMax is the backlog at which groups wait. One more entry or response to a request still fits into 4 MiB.
 	backlogMax = 5 << 19
@@ -50,11 +42,9 @@ func (o *outbox) link(h *Host, n NodeID) *payloadLink {
 	if l.current {
 		return l
 	}
-	l.current, l.backlog = true, 0
+	l.current = true
+	l.backlog = h.o.Transport.PayloadBacklog(n, o.shard)
 	_, l.up = h.epochOf(n)
-	if t, ok := h.o.Transport.(PayloadBacklogger); ok {
-		l.backlog = t.PayloadBacklog(n, o.shard)
-	}
 	l.slow = l.slow && (l.delay.exceeded(h.clock.Load()) || !l.idle())
 	return l
 }

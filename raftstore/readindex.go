@@ -7,14 +7,10 @@ import (
 	"go.etcd.io/raft/v3"
 )
 
-// Confirmer is implemented by replicated groups. A group with one owner needs no confirmation, because no other node
-// can lead it.
-type Confirmer interface {
-	// Confirm is Raft's ReadIndex. It calls done once, on the shard, when a majority has acknowledged this replica as
-	// leader after the call, and everything that was committed at the call is applied here. The machine's state is then
-	// not stale. If the leadership is lost first, done gets a *NotLeaderError or the reason why the group stopped. If
-	// Confirm returns an error, done is never called.
-	Confirm(done func(error)) error
+// Confirm implements Group.
+func (*owner) Confirm(done func(error)) error {
+	done(nil)
+	return nil
 }
 
 // readsMax bounds the reads that wait for the shard.

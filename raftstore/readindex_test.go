@@ -12,7 +12,7 @@ import (
 func (c *cluster) asked(n *node) *[]error {
 	c.t.Helper()
 	answers := &[]error{}
-	if err := n.kvs[1].group.(Confirmer).Confirm(func(err error) { *answers = append(*answers, err) }); err != nil {
+	if err := n.kvs[1].group.Confirm(func(err error) { *answers = append(*answers, err) }); err != nil {
 		c.t.Fatal(err)
 	}
 	return answers
@@ -30,7 +30,7 @@ func TestConfirm(t *testing.T) {
 	for _, n := range c.rest(lead) {
 		c.cut[[2]NodeID{n.id, lead.id}] = true
 		var not *NotLeaderError
-		if err := n.kvs[1].group.(Confirmer).Confirm(func(error) {}); !errors.As(err, &not) || not.Leader.Node != lead.id {
+		if err := n.kvs[1].group.Confirm(func(error) {}); !errors.As(err, &not) || not.Leader.Node != lead.id {
 			t.Errorf("at a follower: %v", err)
 		}
 	}

@@ -23,9 +23,9 @@ type Recovery struct {
 	Self ReplicaID
 	// SkipTerms is added to the term. It must exceed the number of terms that the lost replicas may have been ahead, so
 	// that no body ref and no (term, index) is used twice. It should be at least ten times LossTerms, so that a
-	// LossRecorder does not take it for the record of a power cut.
+	// replay does not take it for the record of a power cut.
 	SkipTerms Term
-	// RecordLoss makes the takeover call LossRecorder.Lost, so that its snapshot holds the event.
+	// RecordLoss makes the takeover call Machine.Lost, so that its snapshot holds the event.
 	RecordLoss bool
 	// Done is called when the takeover is durable, with the last entry that was kept and the number of bodies that the
 	// machine discarded.
@@ -104,7 +104,7 @@ func Refound(log *wal.Log, at wal.Mark, only Member, state []byte) error {
 	}
 	head := newConfig(at.Index, []Member{only}).head()
 	var b bytes.Buffer
-	if _, err := codec.WriteSnapshot(&b, &head, bytes.NewReader(state)); err != nil {
+	if _, err := codec.WriteSnapshot(&b, &head, PlainSnapshot(state)); err != nil {
 		return err
 	}
 	return commitSnapshot(log, at, &b)

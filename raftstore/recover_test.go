@@ -13,9 +13,9 @@ import (
 // discardingKV deletes the keys whose bodies are missing.
 type discardingKV struct{ *kv }
 
-func (m discardingKV) Discard(lacks func(segment.Commit) bool) (n uint64) {
+func (m discardingKV) DiscardAbsent(log *LogReader) (n uint64) {
 	for key, value := range m.state {
-		if lacks(value.Body) {
+		if log.Lacks(value.Body) {
 			delete(m.state, key)
 			m.group.Release(value.Body.Ref)
 			n++

@@ -475,11 +475,7 @@ func (p *repairer) findDigests(machine Machine, applied Index) {
 	if len(wanted) == 0 {
 		return
 	}
-	state, ok := machine.Snapshot().(BodySource)
-	if !ok {
-		return
-	}
-	for c := range state.LargeBodies {
+	for c := range machine.Snapshot().LargeBodies {
 		if m := wanted[c.Ref]; m != nil {
 			m.Commit = c
 		}

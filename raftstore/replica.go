@@ -101,7 +101,7 @@ func (r *replica) Propose(b *Batch) error {
 // NewBody implements Group.
 func (r *replica) NewBody(n int64) (BodyWriter, error) { return r.NewKeptBody(n, nil) }
 
-// NewKeptBody implements BodyKeeper.
+// NewKeptBody implements Group.
 func (r *replica) NewKeptBody(n int64, kept *KeptBody) (BodyWriter, error) {
 	mustBeLarge(n)
 	lead, err := r.leaderRefs()
@@ -143,7 +143,7 @@ func (r *replica) Reconfigure(c Change) error {
 	return nil
 }
 
-// Confirm implements Confirmer.
+// Confirm implements Group.
 func (r *replica) Confirm(done func(error)) error {
 	if _, err := r.leaderRefs(); err != nil {
 		return err
@@ -244,7 +244,7 @@ type replicaSnapshots struct {
 func (s *replicaSnapshots) tryBegin() bool { return s.receiver.BeginLocalSnapshot() }
 func (s *replicaSnapshots) end()           { s.receiver.EndLocalSnapshot() }
 
-func (s *replicaSnapshots) wrap(src Source) Source {
+func (s *replicaSnapshots) wrap(src BodySource) Source {
 	s.conf = s.members.conf
 	head := s.conf.head()
 	head.Terms = s.history.forSnapshot(s.applied.Index, s.storage.log.First())
@@ -262,7 +262,7 @@ func (h *Host) coldBytes() int64 { return coldTimes * min(h.o.SnapshotBytes, mat
 // replicaSource is a replica's snapshot: a header, followed by the machine's state.
 type replicaSource struct {
 	head codec.SnapshotHead
-	src  Source
+	src  BodySource
 }
 
 // WriteTo implements Source.

@@ -136,9 +136,6 @@ func (r *replica) stepInstall() {
 // A large history also gives up the bodies that the snapshot lacks, or the disk would have to hold it twice. Committed
 // entries have released them, and this replica cannot lead without applying those: they are as good as tombstones.
 func (r *replica) retainStored(s *transfer.Snapshot) {
-	if !r.holder {
-		return
-	}
 	if _, history := r.snap.listed(0); history && r.log.Stats().PhysicalBytes > r.host.coldBytes() {
 		r.log.ReleaseAll()
 	}
@@ -251,8 +248,6 @@ func (r *replica) installed(s *transfer.Snapshot) error {
 	r.marks.Written, r.marks.Flushed = s.Mark.Index, s.Mark.Index
 	_, in := r.members.conf.find(r.rid)
 	r.members.removed = !in
-	if r.holder {
-		r.log.Trim()
-	}
+	r.log.Trim()
 	return nil
 }

@@ -50,6 +50,8 @@ func (p livePort) Payload(to NodeID, _ int, frames []Frame) {
 	p.put(to, func(h *Host) { h.ReceivePayload(p.id, list) })
 }
 
+func (livePort) PayloadBacklog(NodeID, int) int { return 0 }
+
 func (p livePort) Stream(ctx context.Context, to NodeID, head []byte) (Stream, error) {
 	return p.net.stream(ctx, p.id, to, head)
 }
@@ -108,6 +110,7 @@ func (net *liveNet) stop(t testing.TB, h *Host, store *wal.Store) {
 
 // liveMachine counts what it applies, and lets goroutines wait. The machines of a group share their lock.
 type liveMachine struct {
+	BaseMachine
 	cond  *sync.Cond
 	group Group
 	role  Role
@@ -135,7 +138,7 @@ func (m *liveMachine) Appended(tag uint64, _ Term, i Index) { m.do(func() { m.in
 func (m *liveMachine) Dropped(tag uint64, o Outcome)        { m.do(func() { m.lost[tag] = o }) }
 func (m *liveMachine) Moved(now Marks)                      { m.do(func() { m.marks = now }) }
 func (m *liveMachine) Role(r Role, _ Term, _ Leader)        { m.do(func() { m.role = r }) }
-func (m *liveMachine) Snapshot() Source                     { panic("no snapshots") }
+func (m *liveMachine) Snapshot() BodySource                 { panic("no snapshots") }
 func (m *liveMachine) Restore(Source) error                 { return errors.New("no snapshots") }
 
 func (m *liveMachine) Apply(_ Term, i Index, items []Item) {

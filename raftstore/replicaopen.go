@@ -184,11 +184,9 @@ func (r *replica) start(g *Genesis, created bool) error {
 	if _, ok := r.members.nodeOf(r.rid); !ok && len(conf.members) > 0 {
 		r.members.removed = true
 	}
-	if r.holder {
-		r.log.AbandonUnnamed()
-		r.log.KeepFetched(true)
-		r.log.Trim()
-	}
+	r.log.AbandonUnnamed()
+	r.log.KeepFetched(true)
+	r.log.Trim()
 	// The replay may have gone beyond the commit index on the disk, by the one in the watermark file.
 	r.members.recorded = r.members.recorded || conf.index <= r.log.CommitIndex()
 	r.moved()

@@ -148,6 +148,7 @@ type held struct {
 // kv is a Machine that maps keys to bodies, and checks the guarantees that every machine relies on. A command is an
 // operation (put, delete, note) and a key, optionally followed by a colon and a unique suffix.
 type kv struct {
+	BaseMachine
 	t     testing.TB
 	name  string
 	group Group
@@ -320,14 +321,6 @@ func (m *kv) Role(r Role, t Term, l Leader) {
 	m.role, m.term, m.leader = r, t, l
 }
 
-func (m *kv) Bodies(yield func(BodyRef) bool) {
-	for _, k := range sortedKeys(m.state) {
-		if !yield(m.state[k].Body.Ref) {
-			return
-		}
-	}
-}
-
 // propose proposes items and returns the tag. After an error the machine must not get an answer.
 func (m *kv) propose(items ...Item) (uint64, error) {
 	m.nextTag++
@@ -474,7 +467,7 @@ type kvState struct {
 	Losses  []loss `json:",omitempty"`
 }
 
-func (m *kv) Snapshot() Source {
+func (m *kv) Snapshot() BodySource {
 	b, err := json.Marshal(kvState{m.lastI, m.lastRef, m.state, m.applied, m.losses})
 	if err != nil {
 		panic(err)

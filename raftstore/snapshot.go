@@ -34,7 +34,7 @@ const (
 // a power cut, a snapshot must not hold entries that the log has lost.
 type snapshotter struct {
 	hooks    snapshotHooks
-	machine  historyHolder // may be nil
+	machine  Machine
 	request  snapshotRequest
 	releases releases
 
@@ -67,9 +67,9 @@ const (
 
 // snapshotHooks is what differs between the snapshots of an owner and of a replica.
 type snapshotHooks interface {
-	tryBegin() bool         // reports whether a snapshot may begin; if so, end follows
-	wrap(src Source) Source // returns the content to write; its WriteTo runs on a worker
-	end()                   // the snapshot is committed or aborted
+	tryBegin() bool             // reports whether a snapshot may begin; if so, end follows
+	wrap(src BodySource) Source // returns the content to write; its WriteTo runs on a worker
+	end()                       // the snapshot is committed or aborted
 	committed(m wal.Mark)
 }
 
@@ -77,10 +77,8 @@ func (s *snapshotter) want(r snapshotRequest) { s.request = max(s.request, r) }
 
 // listed returns how many of the live bodies a snapshot names one by one, and whether the others are a history.
 func (s *snapshotter) listed(live int64) (_ int64, history bool) {
-	if s.machine != nil {
-		if n, history := s.machine.ListedBodies(); history {
-			return min(live, int64(n)), true
-		}
+	if n, history := s.machine.ListedBodies(); history {
+		return min(live, int64(n)), true
 	}
 	return live, false
 }

@@ -170,38 +170,20 @@ func TestReleaseWaitsForSnapshot(t *testing.T) {
 	r.stop()
 }
 
-// plain hides everything a kv machine implements besides Machine.
-type plain struct{ Machine }
-
-// A machine that does not tell which bodies it holds is never snapshotted, so nothing is trimmed.
-func TestNoSnapshotWithoutHolder(t *testing.T) {
-	r, m := smallRig(t), newKV(t, "a")
-	g, err := r.host.OpenOwner(1, plain{m}, OwnerOptions{Create: true})
-	if err != nil {
-		t.Fatal(err)
-	}
-	m.group = g
-	churn(r, m, 60)
-	if r.told(SnapshotTaken) != 0 {
-		t.Fatalf("events %+v", r.events)
-	}
-	if st := g.Status(); st.First != 1 {
-		t.Fatalf("first entry %d", st.First)
-	}
-	r.stop()
-}
-
 // failing is a machine whose snapshots can't be written.
 type failing struct {
 	*kv
 	err error
 }
 
-type failingSource struct{ err error }
+type failingSource struct {
+	BodySource
+	err error
+}
 
 func (f failingSource) WriteTo(io.Writer) (int64, error) { return 0, f.err }
 
-func (f failing) Snapshot() Source { return failingSource{f.err} }
+func (f failing) Snapshot() BodySource { return failingSource{f.kv.Snapshot(), f.err} }
 
 // A failed snapshot only delays the trim, and frees the host's snapshot slot.
 func TestSnapshotFails(t *testing.T) {
@@ -370,6 +352,7 @@ func TestSnapshotIsDue(t *testing.T) {
 		{"shortens the replay", snapshotter{grown: replayTimes * limit}, false, true},
 	} {
 		stats := func() wal.Stats { return wal.Stats{Segments: 2, LiveBodies: 5} }
+		c.s.machine = newKV(t, c.name)
 		if got := c.s.due(applied, limit, c.urgent, stats); got != c.want {
 			t.Errorf("%s: due %v", c.name, got)
 		}

@@ -18,6 +18,7 @@ import (
 // waiter is a machine that lets goroutines wait for the fate of their proposals. Unlike kv it is read
 // from outside the shard, so it locks.
 type waiter struct {
+	BaseMachine
 	mu      sync.Mutex
 	cond    *sync.Cond
 	group   Group
@@ -52,7 +53,7 @@ func (w *waiter) Appended(tag uint64, _ Term, i Index) { w.do(func() { w.index[t
 func (w *waiter) Dropped(tag uint64, o Outcome)        { w.do(func() { w.dropped[tag] = o }) }
 func (w *waiter) Moved(m Marks)                        { w.do(func() { w.marks = m }) }
 func (w *waiter) Role(Role, Term, Leader)              {}
-func (w *waiter) Snapshot() Source                     { panic("no snapshots of a waiter") }
+func (w *waiter) Snapshot() BodySource                 { panic("no snapshots of a waiter") }
 func (w *waiter) Restore(Source) error                 { return errors.New("no snapshots of a waiter") }
 
 func (w *waiter) Apply(_ Term, i Index, items []Item) {

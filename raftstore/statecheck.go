@@ -45,7 +45,7 @@ func (stateDiffersError) Is(target error) bool { return target == ErrDiverged }
 // due reports whether the leader marks its next entry.
 func (c *stateCheck) due() bool {
 	now := c.host.clock.Load()
-	if now < c.nextAt || !c.holder || len(c.members.conf.members) < 2 {
+	if now < c.nextAt || len(c.members.conf.members) < 2 {
 		return false
 	}
 	if c.appended < c.snap.cost(c.log.Stats().LiveBodies) {
@@ -68,7 +68,7 @@ func (c *stateCheck) postpone() {
 
 // begin is called when a marked entry has been applied.
 func (c *stateCheck) begin(entry wal.Mark) {
-	if !c.opened || !c.holder || c.running != nil {
+	if !c.opened || c.running != nil {
 		return
 	}
 	c.postpone()

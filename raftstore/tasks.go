@@ -83,12 +83,10 @@ func (t *taskRunner) beginMaintenance(now int64) {
 		return
 	}
 	t.handle.wait.jobsAfter = 0
-	if t.holder {
-		t.space.yields = t.host.disk.sparesSpace.Load()
-		t.space.step(t.log, t.snap, t.applier.marks.Applied, t.host.o.SnapshotBytes, now)
-		if useful := &t.host.disk.keeper.useful; t.space.due != 0 && !useful.Load() {
-			useful.Store(true)
-		}
+	t.space.yields = t.host.disk.sparesSpace.Load()
+	t.space.step(t.log, t.snap, t.applier.marks.Applied, t.host.o.SnapshotBytes, now)
+	if useful := &t.host.disk.keeper.useful; t.space.due != 0 && !useful.Load() {
+		useful.Store(true)
 	}
 	t.yieldCheckpoint(now)
 	allowed := t.checkpoint.reached(now)
@@ -185,7 +183,7 @@ func (t *taskRunner) snapshotUrgent() bool {
 // beginSnapshot has a worker write the machine's state, if a snapshot is due and the host's slot is free.
 func (t *taskRunner) beginSnapshot() {
 	s := t.snap
-	if !t.holder || !s.due(t.applier.marks.Applied, t.host.o.SnapshotBytes, t.snapshotUrgent(), t.log.Stats) {
+	if !s.due(t.applier.marks.Applied, t.host.o.SnapshotBytes, t.snapshotUrgent(), t.log.Stats) {
 		return
 	}
 	s.size = sizeOfSnapshot(s.cost(t.log.Stats().LiveBodies))

@@ -24,13 +24,14 @@ type (
 	//	Data  []byte
 	Frame = base.Frame
 	// Transport carries messages between hosts. It may lose or duplicate a message, but never alters one, and never
-	// delivers one from an earlier incarnation of either side. It is an interface with these methods, each of which leads
-	// to a method of the other host's Receiver:
+	// delivers one from an earlier incarnation of either side. It is an interface with these methods. Those that send
+	// lead to a method of the other host's Receiver:
 	//
 	//	Raft(to NodeID, shard int, frames []Frame)                          // ReceiveRaft
 	//	Beat(to NodeID, data []byte)                                        // ReceiveBeat
 	//	Payload(to NodeID, shard int, frames []Frame)                       // ReceivePayload
 	//	Stream(ctx context.Context, to NodeID, head []byte) (Stream, error) // ReceiveStream
+	//	PayloadBacklog(to NodeID, shard int) int                            // the bytes that wait to be sent
 	//
 	// Only Stream may block. The others drop what they cannot send, and their caller may reuse the data afterwards. Raft
 	// keeps the frames of one group in order, and Payload those of one shard. A newer Beat replaces queued ones.

@@ -133,7 +133,7 @@ type timing struct {
 //     Tick and the moment at which it applied it, if that is positive. If it had applied an earlier Tick live, it adds
 //     at most what its monotonic clock allows since that one. That wall time is from Options.WallClock of the Tick's
 //     leader to Options.EarliestWallClock of the new one. Deadlines are early or late by at most the difference between
-//     their errors. From feature.AssumedTime on, it does not count for idempotency keys or for the queue's lifetime.
+//     their errors. It does not count for idempotency keys or for the queue's lifetime.
 //     [Queue.TimeFromWall] reports such a leader. While Options.AwaitsClocks holds, a leader adds nothing, and nothing
 //     is ever added to its Ticks. The same holds for the Ticks of a clock that has gone back and is not compared.
 //  4. An ack timeout counts from the proposal of the command that made the delivery. While the log is slow to commit,

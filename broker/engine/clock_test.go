@@ -78,25 +78,15 @@ func TestRoundingIsNeverEarly(t *testing.T) {
 
 func TestPlainQueueGetsATickPerSecond(t *testing.T) {
 	t.Parallel()
-	for version, want := range map[uint32]int{control.DeliveryVersion - 1: 0, control.DeliveryVersion: 3} {
-		w := newWorld(t)
-		w.version = version
-		n := w.owner(noPolicy)
-		n.consumer("s", 1000)
-		for range 250 {
-			n.publish(0)
-			n.run(10 * time.Millisecond)
-		}
-		if n.run(day); w.ticks() != want {
-			t.Errorf("version %d: %d Ticks in 2.5 s of publishes and a day of rest, want %d", version, w.ticks(), want)
-		}
-		for _, e := range w.log {
-			for _, item := range e.items {
-				if c, _ := queue.Decode(item.Command); c.Extended() && want == 0 {
-					t.Fatalf("version %d: the log has %+v", version, c)
-				}
-			}
-		}
+	w := newWorld(t)
+	n := w.owner(noPolicy)
+	n.consumer("s", 1000)
+	for range 250 {
+		n.publish(0)
+		n.run(10 * time.Millisecond)
+	}
+	if n.run(day); w.ticks() != 3 {
+		t.Errorf("%d Ticks in 2.5 s of publishes and a day of rest, want 3", w.ticks())
 	}
 }
 

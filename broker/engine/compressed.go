@@ -17,23 +17,19 @@ import (
 
 // Codec returns the codec for the queue's new messages.
 func (q *Queue) Codec() wire.Codec {
-	switch c := q.spec.Load().Compression; {
-	case c == "" || !q.proposer.reached(control.MaintenanceVersion):
-		return wire.NoCodec
-	case c == control.CompressionS2:
+	switch q.spec.Load().Compression {
+	case control.CompressionS2:
 		return wire.S2
-	case c == control.CompressionZstd:
+	case control.CompressionZstd:
 		return wire.Zstd
+	default:
+		return wire.NoCodec
 	}
-	return wire.NoCodec
 }
 
-// checkCompressed refuses a compressed body below its cluster version, and one that saves nothing. Any codec will do:
-// the queue's may have changed since the client learned it.
-func (q *Queue) checkCompressed(f *wire.Publish) *wire.Error {
-	if err := q.proposer.checkVersion(control.MaintenanceVersion, "a compressed body"); err != nil {
-		return err
-	}
+// checkCompressed refuses a compressed body that saves nothing. Any codec will do: the queue's may have changed since
+// the client learned it.
+func checkCompressed(f *wire.Publish) *wire.Error {
 	if n := sentLength(f); n >= f.OriginalLength {
 		return &wire.Error{Code: wire.BodyMismatch, Detail: fmt.Sprintf(
 			"The compressed body has %d bytes, and must be shorter than its stated size of %d", n, f.OriginalLength)}
@@ -82,3 +78,6 @@ type originalPayload struct {
 }
 
 func (p *originalPayload) Length() int64 { return p.length }
+
+// Bytes returns nil, because the original is not in memory.
+func (*originalPayload) Bytes() []byte { return nil }

@@ -7,7 +7,6 @@ import (
 
 	"weida/broker/queue"
 	"weida/broker/wire"
-	"weida/internal/cluster/feature"
 	"weida/internal/host/wait"
 )
 
@@ -18,16 +17,20 @@ func IsEphemeral(subscription string) bool {
 
 func ephemeralID(session uint64) string { return fmt.Sprintf("%s%x", queue.EphemeralPrefix, session) }
 
-// ConsumerStream receives what the queue has for a consumer. Its methods must not block. All but PendingSettles are
-// called on the shard. If it also has a method PolicyChanged(), Queue.SetSpec calls that when Queue.Delivery changes.
-// A method Withdrawing() bool, which any goroutine may call, gives Use.Withdrawing. A method From() string
-// likewise gives Held.From. A method Revoked() bool says that the client has lost its permission.
+// ConsumerStream receives what the queue has for a consumer. Its methods must not block. Those that return nothing, and
+// Event, are called on the shard unless they say otherwise. Any goroutine may call the others.
 type ConsumerStream interface {
 	// Event passes on a delivery, its timeout, a repeated settle or a change of the subscription. It returns how many
 	// events wait to be written.
 	Event(e queue.Effect) (backlog int)
 	// Settled answers a settle once its entry is as durable as the queue is.
 	Settled(f wire.Settled)
+	// Extended answers an extension, in order with the settles. The delivery stays open.
+	Extended(f wire.Settled)
+	// HoldEvents keeps the events from the client until it is called with false. Consumer.Attach calls it too.
+	HoldEvents(hold bool)
+	// PolicyChanged is called by Queue.SetSpec when Queue.Delivery has changed.
+	PolicyChanged()
 	// Dropped reports that the group dropped commands of the consumer. They get no answer, so the stream must end.
 	Dropped(err error)
 	// Overdue reports that commands of the consumer wait for free space on other replicas. That may take hours, so
@@ -35,12 +38,10 @@ type ConsumerStream interface {
 	Overdue(why *wire.Error)
 	// PendingSettles returns how many settles have been proposed and not answered.
 	PendingSettles() int
-}
-
-// ExtendingStream is a ConsumerStream whose consumer extends deliveries.
-type ExtendingStream interface {
-	// Extended answers an extension, in order with the settles. The delivery stays open.
-	Extended(f wire.Settled)
+	// Revoked reports whether the client has lost its permission.
+	Revoked() bool
+	// From returns the address of the client.
+	From() string
 }
 
 // Consumer is the session of one stream on a subscription, during one LeaderTerm. Attach and Propose return the errors
@@ -85,35 +86,30 @@ func (q *Queue) NewConsumer(t *LeaderTerm, subscription string, stream ConsumerS
 // Subscription returns the id of the consumer's subscription.
 func (c *Consumer) Subscription() string { return c.subscription }
 
-// SetIdentity names the consumer's client. It is called before Attach. Below control.DeliveryVersion it has no effect.
+// SetIdentity names the consumer's client. It is called before Attach.
 func (c *Consumer) SetIdentity(identity [32]byte) { c.identity = identity }
 
 // SetExclusive asks to be the queue's only consumer. It is called before Attach.
 func (c *Consumer) SetExclusive() { c.exclusive = true }
 
-// SetPriority makes the queue prefer the consumer to those of a lower priority. It is called before Attach, and needs
-// cluster version 9.
+// SetPriority makes the queue prefer the consumer to those of a lower priority. It is called before Attach.
 func (c *Consumer) SetPriority(priority int32) { c.priority = priority }
 
-// SetOwner gives the subscription a queue.Command.Owner. It is called before Attach, and needs cluster version 9.
+// SetOwner gives the subscription a queue.Command.Owner. It is called before Attach.
 func (c *Consumer) SetOwner(owner string) { c.owner = owner }
 
-// SetHandsOver gives the consumer's cancel queue.Command.HandsOver. It is called before Attach, and true needs cluster
-// version 9.
+// SetHandsOver gives the consumer's cancel queue.Command.HandsOver. It is called before Attach.
 func (c *Consumer) SetHandsOver(handsOver bool) { c.handsOver = handsOver }
 
 // Attach proposes the subscription with its first credit. The caller closes the consumer, also after an error.
 func (c *Consumer) Attach(credit uint64) error {
 	attach := queue.Command{Kind: queue.Attach, Subscription: c.subscription, Session: c.session, Limit: credit}
-	if c.q.proposer.mayTick() || c.token != 0 {
-		attach.Identity, attach.Token = c.identity, c.token
-	}
-	attach.RaisesLimits, attach.Exclusive = c.q.proposer.reached(feature.RaisedLimits), c.exclusive
+	attach.Identity, attach.Token = c.identity, c.token
+	attach.RaisesLimits, attach.Exclusive = true, c.exclusive
 	attach.ConsumerPriority, attach.Owner = c.priority, c.owner
 	// OmitDeliveryCount marks the queues that behave as RabbitMQ's classic ones.
 	spec := c.q.spec.Load()
-	attach.KeepsActive = spec.OmitDeliveryCount && spec.Delivery.SingleActiveConsumer &&
-		c.q.proposer.reached(feature.PacedConsumers)
+	attach.KeepsActive = spec.OmitDeliveryCount && spec.Delivery.SingleActiveConsumer
 	c.q.streams.addConsumer(c.session, c.stream)
 	p := &proposal{overdue: c.overdue, dropped: func(err error) {
 		c.dropped.Store(true)
@@ -126,14 +122,11 @@ func (c *Consumer) Attach(credit uint64) error {
 }
 
 // Propose proposes queue.Grant, queue.WithdrawCredit and queue.Settle commands. It fills in their subscription and
-// session. It refuses them all with a *wire.Error if a delay or an extension is too long, or if one needs a higher
-// cluster version.
+// session. It refuses them all with a *wire.Error if a delay or an extension is too long.
 func (c *Consumer) Propose(commands ...queue.Command) error {
 	for i := range commands {
 		commands[i].Subscription, commands[i].Session = c.subscription, c.session
-		commands[i].Cancels = commands[i].Cancels && c.q.proposer.reached(feature.ExclusiveConsumers)
 		commands[i].HandsOver = commands[i].Cancels && c.handsOver
-		commands[i].Error = c.q.storableError(commands[i].Error)
 		if err := checkDuration("delay or extension", commands[i].Delay); err != nil {
 			return err
 		}
@@ -158,9 +151,8 @@ func (c *Consumer) overdue(why error) { c.stream.Overdue(indeterminate(why)) }
 // even if that one is overdue.
 func (c *Consumer) Close() { c.CloseUnseen(nil) }
 
-// CloseUnseen is Close for a consumer that never got the deliveries of some Assigned effects. They use no attempt. The
-// list must be empty below control.MaintenanceVersion. Unless the credit was withdrawn, they are assigned to the
-// consumer again before it ends.
+// CloseUnseen is Close for a consumer that never got the deliveries of some Assigned effects. They use no attempt.
+// Unless the credit was withdrawn, they are assigned to the consumer again before it ends.
 func (c *Consumer) CloseUnseen(unseen []queue.Effect) {
 	c.q.streams.removeConsumer(c.session)
 	if !c.attached() {

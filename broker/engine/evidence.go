@@ -32,7 +32,7 @@ func persistence(spec *control.QueueSpec) wire.Persistence {
 // mayBeWritten reports whether the entry of a proposal may be acknowledged before it is flushed. A message that wants
 // flushed is a mover's, or was admitted just before the durability changed. It gets what it wants.
 func (r *proposer) mayBeWritten(p *proposal) bool {
-	if r.spec.Load().Durability != control.Written || r.version() < control.WrittenVersion {
+	if r.spec.Load().Durability != control.Written {
 		return false
 	}
 	for i := range p.messages {

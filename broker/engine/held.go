@@ -32,10 +32,10 @@ func (q *Queue) Held(first, last uint64) iter.Seq[Held] {
 func (q *Queue) describeHeld(open queue.Held, now uint64) Held {
 	stream := q.streams.consumer(open.Session)
 	h := Held{Held: open, For: elapsed(open.Since, now), Connected: stream != nil}
-	if s, tells := stream.(interface{ From() string }); tells {
-		h.From = s.From()
-	} else if term := q.Leadership().Local; open.Leased && term != nil {
+	if term := q.Leadership().Local; open.Leased && term != nil {
 		h.From = term.leaseHosts.of(open.Offset)
+	} else if stream != nil {
+		h.From = stream.From()
 	}
 	return h
 }

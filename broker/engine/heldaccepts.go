@@ -128,7 +128,7 @@ func (r *proposer) proposeHeld() error {
 			continue
 		}
 		p := &proposal{overdue: c.overdue, dropped: c.stream.Dropped}
-		items, _ := r.encode(p, h.list[0].commands) // an accept needs no cluster version
+		items, _ := r.encode(p, h.list[0].commands) // every cluster version allows an accept
 		if err := r.submit(p, items); errors.Is(err, raftstore.ErrFull) {
 			h.stop = r.clock.AfterFunc(acceptDelay, r.heldDue)
 			return err

@@ -6,7 +6,6 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/queue"
-	"weida/internal/cluster/feature"
 )
 
 // A held accept reaches the log before the next proposal, at its consumer's request, and at the latest after the delay.
@@ -65,7 +64,6 @@ func TestAcceptsWaitLongerOnABusyDisk(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newWorld(t)
-			w.version = feature.MessageGroups
 			n := w.leader(c.policy)
 			n.q.SetSpec(control.QueueSpec{Replicas: c.replicas, Delivery: c.policy}, false)
 			r := n.consumer("s", 1)

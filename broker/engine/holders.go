@@ -4,7 +4,6 @@ import (
 	"context"
 	"sync"
 
-	"weida/broker/queue"
 	"weida/internal/host/wait"
 )
 
@@ -29,8 +28,6 @@ type holder struct {
 	// guarded by holders.mu
 	refs   int       // registrations that run or wait, and streams that have not ended
 	stream *Producer // nil if the last one has ended
-	// instance is the last one that registered. It is 0 if the log records the holder, as it does from ClaimsVersion on.
-	instance uint64
 }
 
 // acquire returns the record of an id. The caller releases it.
@@ -49,33 +46,33 @@ func (t *holders) acquire(key holderKey) *holder {
 	return h
 }
 
-// release ends p's use of a record. An unused record stays only to remember an instance, for a bounded number of ids.
+// release ends p's use of a record. An unused record is removed.
 func (t *holders) release(h *holder, p *Producer) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if h.stream == p {
 		h.stream = nil
 	}
-	if h.refs--; h.refs == 0 && (h.instance == 0 || len(t.byID) > queue.ProducersMax) {
+	if h.refs--; h.refs == 0 {
 		delete(t.byID, h.key)
 	}
 }
 
-// current returns the stream that holds an id, or nil, and the remembered instance.
-func (t *holders) current(key holderKey) (stream *Producer, instance uint64) {
+// current returns the stream that holds an id, or nil.
+func (t *holders) current(key holderKey) *Producer {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if h := t.byID[key]; h != nil {
-		return h.stream, h.instance
+		return h.stream
 	}
-	return nil, 0
+	return nil
 }
 
 // set makes p the holder.
-func (t *holders) set(h *holder, p *Producer, instance uint64) {
+func (t *holders) set(h *holder, p *Producer) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	h.stream, h.instance = p, instance
+	h.stream = p
 }
 
 // lock waits until no other registration of the id runs. It returns false if ctx ends first.

@@ -3,29 +3,13 @@ package engine
 import (
 	"crypto/sha256"
 
-	"weida/broker/control"
 	"weida/broker/queue"
 	"weida/broker/wire"
-	"weida/internal/cluster/feature"
 	"weida/internal/protocol/compression"
 )
 
-// RepeatStream is a ProducerStream that reports the repeats of idempotency keys.
-type RepeatStream interface {
-	// Repeat precedes the answer to a message with a key that was stored before.
-	Repeat(m Message)
-}
-
 // SetIdentity names the client whose idempotency keys the producer uses. Equal keys of other clients are other keys.
 func (p *Producer) SetIdentity(identity [32]byte) { p.identity = identity }
-
-// checkKey refuses an invalid idempotency key, and any key below its cluster version.
-func (q *Queue) checkKey(key string) *wire.Error {
-	if err := q.proposer.checkVersion(control.MaintenanceVersion, "an idempotency key"); err != nil {
-		return err
-	}
-	return wire.CheckIdempotencyKey(key)
-}
 
 // hashKey returns what the queue remembers of a client's key. Queues store it, so it must never change. It is the start
 // of a SHA-256, so no client can find a key that matches one of another client.
@@ -42,15 +26,9 @@ func (p *Producer) remembers(key string) (found bool) {
 	return found
 }
 
-func (p *Producer) announceRepeat(m *Message) {
-	if s, ok := p.stream.(RepeatStream); ok {
-		s.Repeat(*m)
-	}
-}
-
 // ignoresTrace reports whether the queue compares f with its repeats, and may leave out their trace headers.
 func (p *Producer) ignoresTrace(f *wire.Publish) bool {
-	return len(f.Headers) > 0 && (p.hasID() || f.Key != "") && p.q.proposer.reached(feature.UntracedRepeats)
+	return len(f.Headers) > 0 && (p.hasID() || f.Key != "")
 }
 
 // untracedHasher returns nil unless f has trace headers that the queue ignores.

@@ -1,15 +1,12 @@
 package engine
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"time"
 
-	"weida/broker/control"
 	"weida/broker/queue"
 	"weida/broker/wire"
-	"weida/internal/cluster/feature"
 )
 
 // Settlement settles or extends one leased delivery.
@@ -19,7 +16,7 @@ type Settlement struct {
 	Delay                 time.Duration // of queue.Release: replaces the backoff, unless it is 0
 	Extend                time.Duration // the time until the new deadline; 0 with queue.Extend is the default of a lease
 	Poll                  uint64        // Poll.Token, or 0; queue.Withdraw needs it
-	Error                 string        // as in queue.Command; it is left out below its cluster version
+	Error                 string        // as in queue.Command
 	From                  string        // the client's address, for Held
 }
 
@@ -27,6 +24,7 @@ type Settlement struct {
 func (s *Settlement) command(identity [32]byte) (queue.Command, *wire.Error) {
 	c := queue.Command{
 		Kind: queue.SettleLease, Identity: identity, Offset: s.Offset, Attempt: s.Attempt, Term: s.Term, Verb: s.Verb,
+		Error: s.Error, Token: s.Poll,
 	}
 	switch {
 	case s.Verb == queue.Extend || s.Verb == 0 && s.Extend > 0:
@@ -34,7 +32,6 @@ func (s *Settlement) command(identity [32]byte) (queue.Command, *wire.Error) {
 	case s.Verb == queue.Release && s.Extend == 0:
 		c.Delay = millis(s.Delay)
 	case s.Verb == queue.Withdraw && s.Extend == 0:
-		c.Token = s.Poll
 	case s.Verb != queue.Accept && s.Verb != queue.Reject || s.Extend != 0:
 		return c, &wire.Error{Code: wire.Malformed, Detail: fmt.Sprintf(
 			"The settlement of offset %d must either accept, release, reject, withdraw or extend", s.Offset)}
@@ -46,7 +43,7 @@ func (s *Settlement) command(identity [32]byte) (queue.Command, *wire.Error) {
 // the shard, and must not block. It gets wire.OK or wire.StaleSettle for each settlement, once their entry is as
 // durable as the queue is. The errors are those of StartReceive.
 func (q *Queue) ProposeSettlements(identity [32]byte, list []Settlement, done func([]wire.Code, *wire.Error)) error {
-	if err := cmp.Or(q.CheckDelivery("leases"), checkCount("settlements", len(list), BatchMax)); err != nil {
+	if err := checkCount("settlements", len(list), BatchMax); err != nil {
 		return err
 	}
 	commands := make([]queue.Command, len(list))
@@ -54,10 +51,6 @@ func (q *Queue) ProposeSettlements(identity [32]byte, list []Settlement, done fu
 		var err *wire.Error
 		if commands[i], err = list[i].command(identity); err != nil {
 			return err
-		}
-		commands[i].Error = q.storableError(list[i].Error)
-		if q.proposer.reached(feature.PollsInSettles) {
-			commands[i].Token = list[i].Poll
 		}
 		if commands[i].Verb == queue.Extend {
 			q.clock.noteExtension(commands[i].Delay)
@@ -87,14 +80,6 @@ func (q *Queue) ProposeSettlements(identity [32]byte, list []Settlement, done fu
 	return err
 }
 
-// storableError returns the error of a handler, or "" if the log cannot have it yet.
-func (q *Queue) storableError(text string) string {
-	if text != "" && q.proposer.reached(feature.HandlerErrors) {
-		return text
-	}
-	return ""
-}
-
 // SettleLeases is the blocking form of ProposeSettlements.
 func (q *Queue) SettleLeases(ctx context.Context, identity [32]byte, list []Settlement) ([]wire.Code, *wire.Error) {
 	return await(ctx, q, func(done func([]wire.Code, *wire.Error)) error {
@@ -102,22 +87,13 @@ func (q *Queue) SettleLeases(ctx context.Context, identity [32]byte, list []Sett
 	})
 }
 
-// ReturnLeases is ReturnUnseen for a poll without a token.
-func (q *Queue) ReturnLeases(identity [32]byte, deliveries []queue.Effect) {
-	q.ReturnUnseen(Poll{Identity: identity}, deliveries)
-}
-
-// ReturnUnseen withdraws the leases of a poll that did not reach their client, and does not wait. Below
-// control.MaintenanceVersion it releases them: the attempt counts, but no backoff applies. If this node no longer
-// leads, they stay until the client withdraws its poll, or until their deadline.
+// ReturnUnseen withdraws the leases of a poll that did not reach their client, and does not wait. If this node no
+// longer leads, they stay until the client withdraws its poll, or until their deadline.
 func (q *Queue) ReturnUnseen(poll Poll, deliveries []queue.Effect) {
 	commands := make([]queue.Command, len(deliveries))
 	for i := range deliveries {
 		c := withdrawal(queue.SettleLease, &deliveries[i])
 		c.Identity, c.Token = poll.Identity, poll.Token
-		if !q.proposer.reached(control.MaintenanceVersion) {
-			c.Verb, c.Delay = queue.Release, 1 // 0 would be the backoff
-		}
 		commands[i] = c
 	}
 	q.proposer.proposeCleanup(commands...)

@@ -7,7 +7,6 @@ import (
 
 	"weida/broker/queue"
 	"weida/broker/wire"
-	"weida/internal/cluster/feature"
 	"weida/internal/host/slowlock"
 )
 
@@ -146,7 +145,7 @@ func (q *Queue) Keep(ctx context.Context) *wire.Error {
 	q.ending.mu.Lock()
 	q.ending.keeps.Add(1)
 	q.ending.mu.Unlock()
-	declares := q.Policy().AutoDelete != 0 && q.proposer.reached(feature.DeleteOnCancel)
+	declares := q.Policy().AutoDelete != 0
 	e, err := q.Ask(ctx, queue.Command{Kind: queue.Keep, Declares: declares})
 	if e.Kind == queue.Refused {
 		return &wire.Error{Code: wire.QueueClosing, Detail: UnusedDetail}

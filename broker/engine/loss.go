@@ -11,7 +11,7 @@ type appliedLoss struct {
 	after raftstore.Index // the last entry before it
 }
 
-// Lost implements raftstore.LossRecorder.
+// Lost implements raftstore.Machine.
 func (m *Machine) Lost(after raftstore.Mark, term raftstore.Term) {
 	q := m.q
 	q.stateMu.Lock()

@@ -15,8 +15,7 @@ const reusedMax = 1024
 // Machine is the raftstore.Machine of a Queue. It applies the log to the queue's state and answers proposals. Only the
 // group's shard calls its methods.
 type Machine struct {
-	q    *Queue
-	runs runReleaser // the group, or nil if it is none
+	q *Queue
 
 	leading   bool        // this node serves the queue
 	stopGrace func() bool // stops the ReattachGrace timer; nil if there is none
@@ -48,33 +47,23 @@ type pendingSettle struct {
 }
 
 func (s *pendingSettle) send() {
-	if to, ok := s.to.(ExtendingStream); ok && s.extends {
-		to.Extended(s.frame)
+	if s.extends {
+		s.to.Extended(s.frame)
 	} else {
 		s.to.Settled(s.frame)
 	}
 }
 
-var _ interface {
-	raftstore.Machine
-	raftstore.Holder
-	raftstore.Attacher
-	raftstore.Halter
-	raftstore.Waiter
-	raftstore.Tracker
-	raftstore.Discarder
-	raftstore.LossRecorder
-} = (*Machine)(nil)
+var _ raftstore.Machine = (*Machine)(nil)
 
 // NewMachine returns the state machine with which the group of q is opened.
 func NewMachine(q *Queue) *Machine {
 	return &Machine{q: q, waiting: replicaWait{clock: q.o.Clock, expired: q.proposer.signalProgress}}
 }
 
-// Attach implements raftstore.Attacher.
+// Attach implements raftstore.Machine.
 func (m *Machine) Attach(g raftstore.Group) {
 	m.q.proposer.group = &attachedGroup{g, m}
-	m.runs, _ = g.(runReleaser)
 }
 
 // attachedGroup is a group whose Stop also ends the leader term.
@@ -87,15 +76,6 @@ type attachedGroup struct {
 func (g *attachedGroup) Stop() {
 	g.Group.Stop()
 	g.m.resign()
-}
-
-// Confirm implements raftstore.Confirmer. A group with one owner is confirmed at once.
-func (g *attachedGroup) Confirm(done func(error)) error {
-	if replica, ok := g.Group.(raftstore.Confirmer); ok {
-		return replica.Confirm(done)
-	}
-	done(nil)
-	return nil
 }
 
 // resign ends the leader term, if there is one, of a group that will apply nothing more.
@@ -271,19 +251,10 @@ func (m *Machine) dispatch(i raftstore.Index, extends bool) {
 	}
 }
 
-// runReleaser is an optional interface of a raftstore.Group.
-type runReleaser interface {
-	ReleaseRun(first raftstore.BodyRef, n uint64)
-}
-
 // release releases n bodies with consecutive refs.
 func (m *Machine) release(first queue.Ref, n uint64) {
-	if m.runs != nil && n > 0 {
-		m.runs.ReleaseRun(bodyRef(first), n)
-		return
-	}
-	for ; n > 0; first.Seq, n = first.Seq+1, n-1 {
-		m.q.Group().Release(bodyRef(first))
+	if n > 0 {
+		m.q.Group().ReleaseRun(bodyRef(first), n)
 	}
 }
 
@@ -373,7 +344,7 @@ func dropFirst(list []pendingSettle, n int) []pendingSettle {
 	return list
 }
 
-// Halted implements raftstore.Halter. Nothing will be flushed any more, so what waits for a flush is indeterminate.
+// Halted implements raftstore.Machine. Nothing will be flushed any more, so what waits for a flush is indeterminate.
 func (m *Machine) Halted(err error) {
 	q := m.q
 	q.o.Log.Error("queue is read-only", "err", err)
@@ -408,7 +379,7 @@ func (m *Machine) failUnflushed() {
 	m.settles = nil
 }
 
-// Overdue implements raftstore.Waiter.
+// Overdue implements raftstore.Machine.
 func (m *Machine) Overdue(last raftstore.Index, why error) {
 	for _, p := range m.appended {
 		if p.index > m.marks.Committed && p.index <= last {

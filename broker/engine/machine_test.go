@@ -47,6 +47,12 @@ func (s *unreadStream) Event(queue.Effect) int { s.events++; return s.events }
 
 func (s *unreadStream) Settled(wire.Settled) { s.settles++ }
 
+func (*unreadStream) Revoked() bool { return false }
+
+func (*unreadStream) From() string { return "" }
+
+func (*unreadStream) HoldEvents(bool) {}
+
 // countingStream is a producer's stream that counts answers.
 type countingStream struct {
 	ProducerStream
@@ -60,6 +66,8 @@ func (s *countingStream) Below(Message, *wire.Below) { s.answers++ }
 func (s *countingStream) Indeterminate(Message, *wire.Error) { s.answers++ }
 
 func (*countingStream) Flush() {}
+
+func (*countingStream) ProducerMoved() {}
 
 // rig is a machine that serves its queue in term 1.
 type rig struct {
@@ -205,9 +213,9 @@ func TestClosedProducerReleasesItsID(t *testing.T) {
 	var table holders
 	p, key := new(Producer), holderKey{id: "svc"}
 	h := table.acquire(key)
-	table.set(h, p, 0)
+	table.set(h, p)
 	table.release(h, p)
-	if holder, _ := table.current(key); holder != nil || len(table.byID) != 0 {
+	if holder := table.current(key); holder != nil || len(table.byID) != 0 {
 		t.Errorf("the id is still held; %d records", len(table.byID))
 	}
 }

@@ -18,18 +18,15 @@ import (
 // A message is stored as one body: its encoded headers, then its payload. The publish command has the length of the
 // headers, so they are replicated with the body and are in no entry.
 
-// checkOptions refuses invalid headers, an invalid delay or time to live, and any of them below their cluster version.
+// checkOptions refuses invalid headers, and an invalid delay or time to live.
 func (q *Queue) checkOptions(f *wire.Publish, scheduled bool) *wire.Error {
 	if len(f.Headers) == 0 && f.Delay|f.TTL == 0 {
 		return nil
 	}
-	if err := q.CheckDelivery("headers, a delay or a time to live"); err != nil {
+	if err := checkMessageTime("delay", f.Delay); err != nil {
 		return err
 	}
-	if err := q.checkMessageTime("delay", f.Delay); err != nil {
-		return err
-	}
-	if err := q.checkMessageTime("time to live", f.TTL); err != nil {
+	if err := checkMessageTime("time to live", f.TTL); err != nil {
 		return err
 	}
 	if err := q.checkDelay(f); err != nil && !scheduled {
@@ -38,22 +35,12 @@ func (q *Queue) checkOptions(f *wire.Publish, scheduled bool) *wire.Error {
 	if len(f.Headers) == 0 {
 		return nil
 	}
-	if err := wire.CheckHeaders(f.Headers); err != nil || !wire.HeadersAreLarge(f.Headers) {
-		return err
-	}
-	if q.proposer.reached(feature.LargeHeaders) {
-		return nil
-	}
-	return &wire.Error{Code: wire.HeadersTooLarge, Detail: fmt.Sprintf("They have %d bytes; the limit is %d below "+
-		"cluster version %d", len(f.Headers), wire.HeaderBytesMax, feature.LargeHeaders)}
+	return wire.CheckHeaders(f.Headers)
 }
 
-// checkMessageTime refuses a message's delay or time to live, in milliseconds, that the cluster version cannot store.
-func (q *Queue) checkMessageTime(name string, ms uint64) *wire.Error {
-	switch {
-	case ms <= wire.DurationMax || !q.proposer.reached(feature.LongTimes):
-		return checkDuration(name, ms)
-	case ms > feature.LongTimeMaxMS:
+// checkMessageTime refuses a message's delay or time to live, in milliseconds, that is too long.
+func checkMessageTime(name string, ms uint64) *wire.Error {
+	if ms > feature.LongTimeMaxMS {
 		return &wire.Error{Code: wire.OutOfRange, Detail: fmt.Sprintf("The %s is %d ms; the limit is ten years", name, ms)}
 	}
 	return nil
@@ -105,13 +92,12 @@ type MessageFile struct {
 	untraced *compression.UntracedHasher // of the payload as it is written; nil unless the queue ignores trace headers
 }
 
-// NewFile starts the file of an admitted message, and writes its headers. The errors are those of NewBody.
-func (p *Producer) NewFile(f *wire.Publish) (*MessageFile, error) { return p.NewKeptFile(f, nil) }
-
-// NewKeptFile is NewFile for a message of which another node has kept a copy, unless kept is nil.
+// NewKeptFile starts the file of an admitted message, and writes its headers. Another node has kept a copy of the
+// message, unless kept is nil. The errors are those of raftstore.Group.NewBody.
 func (p *Producer) NewKeptFile(f *wire.Publish, kept *raftstore.KeptBody) (*MessageFile, error) {
-	body, err := p.newKeptBody(StoredLength(f), kept)
+	body, err := p.q.Group().NewKeptBody(StoredLength(f), kept)
 	if err != nil {
+		_ = p.explain(err) // ends the stream if the queue has moved
 		return nil, err
 	}
 	file := &MessageFile{producer: p, body: body}
@@ -178,7 +164,7 @@ func PayloadDigest(m queue.Message) segment.Digest {
 	return m.Large.PayloadDigest
 }
 
-// OpenMessage is OpenStored, except that the reader decompresses a compressed payload, and then has no method Bytes.
+// OpenMessage is OpenStored, except that the reader decompresses a compressed payload.
 func (q *Queue) OpenMessage(m queue.Message) (headers []byte, payload raftstore.BodyReader, err error) {
 	if headers, payload, err = q.OpenStored(m); err != nil || m.Codec == 0 {
 		return headers, payload, err
@@ -188,8 +174,7 @@ func (q *Queue) OpenMessage(m queue.Message) (headers []byte, payload raftstore.
 }
 
 // OpenStored returns the encoded headers of a message and a reader of its stored payload, which the caller closes. The
-// headers stay valid after that. Unless the message is large, the reader may have a method Bytes that returns the whole
-// payload; with headers it always has. The errors are those of raftstore.Group.OpenBody.
+// headers stay valid after that. The errors are those of raftstore.Group.OpenBody.
 func (q *Queue) OpenStored(m queue.Message) (headers []byte, payload raftstore.BodyReader, err error) {
 	body, err := q.OpenBody(m.Ref, m.Large)
 	if err != nil || m.HeaderBytes == 0 {
@@ -211,10 +196,8 @@ func splitBody(body raftstore.BodyReader, n int64, large bool) ([]byte, raftstor
 		_, err := io.ReadFull(body, headers)
 		return headers, &filePayload{BodyReader: body, length: body.Length() - n}, err
 	}
-	var whole []byte
-	if b, ok := body.(interface{ Bytes() []byte }); ok {
-		whole = b.Bytes()
-	} else {
+	whole := body.Bytes()
+	if whole == nil {
 		whole = make([]byte, body.Length())
 		if _, err := io.ReadFull(body, whole); err != nil {
 			return nil, nil, err

@@ -11,6 +11,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/queue"
 	"weida/broker/wire"
+	"weida/internal/cluster/feature"
 	"weida/internal/host/wait"
 	"weida/raftstore"
 	"weida/segment"
@@ -29,10 +30,10 @@ func TestAdmitChecksHeadersAndTimes(t *testing.T) {
 		"a full payload with headers": {wire.Publish{Headers: header("k", 500), Body: make([]byte, limit)}, wire.OK},
 		"a long payload":              {wire.Publish{Headers: header("k", 1), Body: make([]byte, limit+1)}, wire.TooLarge},
 		"headers beyond the capacity": {wire.Publish{Headers: header("k", 2000)}, wire.TooLarge},
-		"long headers":                {wire.Publish{Headers: header("k", wire.HeaderBytesMax)}, wire.HeadersTooLarge},
+		"long headers":                {wire.Publish{Headers: header("k", 1<<20)}, wire.HeadersTooLarge},
 		"a bad key":                   {wire.Publish{Headers: header("K", 1)}, wire.BadHeaders},
-		"the longest times":           {wire.Publish{Delay: wire.DurationMax, TTL: wire.DurationMax}, wire.OK},
-		"a long delay":                {wire.Publish{Delay: wire.DurationMax + 1}, wire.OutOfRange},
+		"the longest times":           {wire.Publish{Delay: feature.LongTimeMaxMS, TTL: feature.LongTimeMaxMS}, wire.OK},
+		"a long delay":                {wire.Publish{Delay: feature.LongTimeMaxMS + 1}, wire.OutOfRange},
 		"a long time to live":         {wire.Publish{TTL: 1 << 63}, wire.OutOfRange},
 	} {
 		w := newWorld(t)
@@ -41,11 +42,8 @@ func TestAdmitChecksHeadersAndTimes(t *testing.T) {
 		spec.Limits.MessageBytes, spec.Limits.Bytes = limit, 2000
 		n.q.spec.Store(&spec)
 		p, _ := n.producer()
-		for _, want := range []wire.Code{c.want, wire.NeedsUpgrade} {
-			if _, err := p.Admit(&c.f, 1<<20); (err == nil) != (want == wire.OK) || err != nil && err.Code != want {
-				t.Errorf("%s at version %d: %v, want %v", name, w.version, err, want)
-			}
-			w.version--
+		if _, err := p.Admit(&c.f, 1<<20); (err == nil) != (c.want == wire.OK) || err != nil && err.Code != c.want {
+			t.Errorf("%s: %v, want %v", name, err, c.want)
 		}
 	}
 }
@@ -62,7 +60,7 @@ type memoryBody struct {
 	want  int64
 }
 
-func (g *oneBodyGroup) NewBody(n int64) (raftstore.BodyWriter, error) {
+func (g *oneBodyGroup) NewKeptBody(n int64, _ *raftstore.KeptBody) (raftstore.BodyWriter, error) {
 	return &memoryBody{group: g, want: n}, nil
 }
 
@@ -82,6 +80,7 @@ func (*memoryBody) Abort() {}
 
 type storedBody struct{ *bytes.Reader }
 
+func (storedBody) Bytes() []byte   { return nil }
 func (storedBody) Close() error    { return nil }
 func (b storedBody) Length() int64 { return b.Size() }
 
@@ -133,7 +132,7 @@ func storeMessage(t *testing.T, n *node, group *oneBodyGroup, f *wire.Publish, p
 			t.Errorf("%d stored bytes are medium: %v", length, item.Medium)
 		}
 	} else {
-		file, err := p.NewFile(f)
+		file, err := p.NewKeptFile(f, nil)
 		check(t, err)
 		_, err = file.Write(payload)
 		check(t, err)
@@ -155,6 +154,8 @@ func (stoppedBody) Finish(segment.Digest) error { return raftstore.ErrStopped }
 func (stoppedBody) Abort()                      {}
 
 type movedStream struct{ ProducerStream }
+
+func (movedStream) ProducerMoved() {}
 
 func (movedStream) Explain(error) (*wire.Error, bool) {
 	return &wire.Error{Code: wire.LeaderChanged}, true

@@ -26,7 +26,7 @@ func (e *missedEntries) open(marks *raftstore.Marks) {
 	}
 }
 
-// LeaderCommitted implements raftstore.Tracker.
+// LeaderCommitted implements raftstore.Machine.
 func (m *Machine) LeaderCommitted(commit raftstore.Index) {
 	e := &m.missed
 	if e.connected {

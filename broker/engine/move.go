@@ -8,6 +8,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/queue"
 	"weida/broker/wire"
+	"weida/internal/cluster/capacity"
 )
 
 // A move takes messages from this queue to another one, the target: dead messages to a dead-letter queue, or ready
@@ -37,6 +38,15 @@ type MovePort interface {
 	Ask(ctx context.Context, c queue.Command) (queue.Effect, *wire.Error)
 	// Registry calls f with this node's copy of the registry, which may be out of date.
 	Registry(f func(*control.State))
+	// AwaitRoutes waits briefly until the registry has the latest bindings of an exchange.
+	AwaitRoutes(exchange string)
+	// CatchUp waits until the registry has all that the control leader has, and reports whether it does.
+	CatchUp(ctx context.Context) bool
+	// RequesterIsFull reports whether too many replies are known to wait for a consumer of direct reply-to.
+	RequesterIsFull(ctx context.Context, requester control.Exclusive) bool
+	// Skip says that the exclusive queue with a uid misses a copy. It does not block. It reports whether the queue's
+	// connection is now certain to be closed.
+	Skip(uid uint64) (noted bool)
 	// Open opens a producer on the target, which fences any earlier one with its id.
 	Open(ctx context.Context, t MoveTarget) (MoveStream, *wire.Error)
 }
@@ -56,6 +66,8 @@ type MoveTarget struct {
 type MoveStream interface {
 	// Next returns a sequence above all that the target has seen of the producer id.
 	Next() uint64
+	// Low returns the lowest sequence that the target remembered when the stream was opened.
+	Low() uint64
 	// Send publishes a message, whose sequence must be above all earlier ones of the stream. Its body stays open until
 	// Flush returns.
 	Send(ctx context.Context, m MoveMessage)
@@ -64,6 +76,10 @@ type MoveStream interface {
 	Flush(ctx context.Context) []*wire.Error
 	// Room returns the number of the target's messages, and the bytes of their bodies.
 	Room(ctx context.Context) (messages, bytes uint64, _ *wire.Error)
+	// BodyBytes returns Queue.BodyBytes of the target, if that answers.
+	BodyBytes(ctx context.Context) (n uint64, known bool)
+	// ReadHistory sets into.History.
+	ReadHistory(ctx context.Context, into *capacity.Contents) *wire.Error
 	Close()
 }
 
@@ -132,10 +148,9 @@ type Mover struct {
 
 // NewMover returns a Mover for the current LeaderTerm. The caller closes it.
 func (q *Queue) NewMover(port MovePort) *Mover {
-	skips, _ := port.(skipPort) // nil for any other port
 	return &Mover{
 		q: q, source: moveSource{q}, port: port, unfit: new(unfitSet), pasts: &messagePasts{make(map[uint64]messagePast)},
-		blocked: &blockedTargets{q.o.Clock, skips, make(map[uint64]*blockedTarget)},
+		blocked: &blockedTargets{q.o.Clock, port, make(map[uint64]*blockedTarget)},
 		full:    &fullRequesters{make(map[uint64]time.Time)},
 		ordered: &orderedRedrives{make(map[string]*orderedRedrive)},
 	}
@@ -241,7 +256,7 @@ func (m *Mover) recovered() {
 // producerOn describes the producer of a move with a stamp.
 func (m *Mover) producerOn(target *control.Queue, stamp *queue.MoveStamp) MoveTarget {
 	id := stamp.Producer(uint64(m.q.o.ID))
-	impatient := m.redriving && m.q.Delivery().KeepsDeadLetters() || m.mayPark(new(m.rate(target)))
+	impatient := m.redriving && m.q.Delivery().KeepsDeadLetters() || m.mayPark()
 	return MoveTarget{
 		Name: target.Metadata.Name, UID: target.Metadata.UID, Producer: id, Want: m.want(target),
 		Impatient: impatient,

@@ -10,6 +10,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/queue"
 	"weida/broker/wire"
+	"weida/internal/protocol/deaths"
 )
 
 func numbered(n int) (list []string) {
@@ -74,7 +75,7 @@ func TestDeadLetterHeaders(t *testing.T) {
 		step.from.wantPayloads()
 		step.to.wantPayloads("x")
 		want := slices.Concat(own, deadLetterHeaders(step.from.Name(), step.offset, "rejected", "1"))
-		if _, got := step.to.contents(); !slices.Equal(got[0], want) {
+		if _, got := step.to.contents(); !slices.Equal(got[0].With(deaths.Header, ""), want) {
 			t.Errorf("headers %v, want %v", got[0], want)
 		}
 	}
@@ -188,16 +189,16 @@ func TestMoveToAFullTarget(t *testing.T) {
 	q, d := w.apply("q", deadLettersTo("d")), w.apply("d", holding(200))
 	all := numbered(300)
 	q.reject(all...)
-	q.wantTrouble(`the queue "d" is full`)
+	q.wantLastingTrouble(`the queue "d" is full`)
 	q.wantPayloads(all[200:]...)
 	d.wantPayloads(all[:200]...)
 
 	m := q.NewMover(q)
-	for want := moveWaitFirst; want < 4*moveWaitMax; want *= 2 {
+	for want := moveWaitFirst; want < unfitCheckEvery; want *= 2 {
 		if wait, _ := m.Step(t.Context()); wait == 0 {
 			want /= 2
-		} else if wait != min(want, moveWaitMax) {
-			t.Fatalf("waits %v, want %v", wait, min(want, moveWaitMax))
+		} else if wait != want {
+			t.Fatalf("waits %v, want %v", wait, want)
 		}
 	}
 	d.settle(queue.Accept)
@@ -219,9 +220,9 @@ func TestMoveFollowsItsTarget(t *testing.T) {
 
 	d := w.apply("d", holding(1))
 	q.reject("a", "b", "c")
-	q.wantTrouble("is full")
+	q.wantLastingTrouble("is full")
 	d.settle(queue.Accept)
-	q.wantTrouble("is full")
+	q.wantLastingTrouble("is full")
 	d.wantPayloads("b")
 
 	w.remove(d)
@@ -239,25 +240,13 @@ func TestMoveWaitsForAStaleRegistry(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	w.apply("d", holding(1))
+	w.apply("d", control.QueueSpec{})
 	q.reject("a", "b")
-	q.wantTrouble("is full")
+	q.NewMover(q).Step(t.Context()) // begins the move
 	w.registry = stale
 	if q.move() || q.state.Moving() == 0 {
 		t.Error("the move has ended")
 	}
-}
-
-func TestMoveRefusesAWeakerTarget(t *testing.T) {
-	t.Parallel()
-	w := newMoveWorld(t)
-	q, d := w.apply("q", deadLettersTo("d")), w.apply("d", control.QueueSpec{})
-	spec := deadLettersTo("d")
-	spec.Replicas = 3
-	q.spec.Store(&spec) // the registry allows this while the source is being deleted
-	q.reject("x")
-	q.wantTrouble("weaker evidence")
-	d.wantPayloads()
 }
 
 // After a recovery the source's offsets and sequences are used again, here for identical messages.
@@ -445,7 +434,6 @@ func TestRedriveSurvivesAFailureAtEveryPoint(t *testing.T) {
 func TestEndOfAMoveIsFlushedInAWrittenQueue(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
-	w.version = control.MaintenanceVersion
 	n := w.owner(noPolicy)
 	n.q.SetSpec(control.QueueSpec{Durability: control.Written}, false)
 	for kind, written := range map[queue.Kind]bool{queue.EndMove: false, queue.AbortMove: true} {

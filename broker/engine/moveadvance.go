@@ -91,10 +91,9 @@ func (m *Mover) transfer(ctx context.Context, move *queue.Move, target *control.
 		// This queue's log was taken back, and the sequences may belong to other messages. New sequences can cause a
 		// copy, but no loss.
 		return m.abort(ctx, rest.TargetSeq, "the target knows the sequences from a part of this log that was lost")
-	case move.Redrive && (f.unfit() || f.code == wire.QueueFull), move.Selected && f.code == wire.OutOfRange:
-		// The messages would be available nowhere, hold up dead letters, and arrive long after the permission was checked.
-		return m.takeBack(ctx, rest, f)
-	case f.unfit() && m.rules.plans, f.code == wire.QueueFull && m.rules.routes:
+	case f.unfit(), f.code == wire.QueueFull, move.Selected && f.code == wire.OutOfRange:
+		// The messages would hold up other dead letters. Those of a redrive would also be available nowhere, and arrive
+		// long after the permission was checked.
 		return m.takeBack(ctx, rest, f)
 	}
 	return f

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"weida/broker/wire"
-	"weida/internal/cluster/feature"
 )
 
 // A target that is full or unavailable is left alone for a while, so that dead messages reach the other targets. Only
@@ -25,18 +24,10 @@ const (
 	skipPauseMax = time.Second
 )
 
-// skipPort is a MovePort that can close the connection of an exclusive queue. With any other, an optional target is
-// left out after persistentAfter.
-type skipPort interface {
-	// Skip says that the exclusive queue with a uid misses a copy. It does not block. It reports whether the queue's
-	// connection is now certain to be closed.
-	Skip(uid uint64) (noted bool)
-}
-
 // blockedTargets has the targets whose last attempt has failed.
 type blockedTargets struct {
 	clock Clock
-	skips skipPort // may be nil
+	port  MovePort
 	byUID map[uint64]*blockedTarget
 }
 
@@ -64,14 +55,14 @@ func (b *blockedTargets) add(target *deadLetterTarget, f *moveFailure, began tim
 		t = &blockedTarget{uid: target.Metadata.UID, since: began}
 		b.byUID[target.Metadata.UID] = t
 	}
-	silent := target.optional && b.skips != nil && !f.isRefusal()
+	silent := target.optional && !f.isRefusal()
 	if silent && t.why != nil && t.why.isRefusal() {
 		t.since = began
 	}
 	t.why = &moveFailure{code: f.code, text: f.text, detail: f.detail, blocked: t}
 	t.persistent = !f.isTransient() || now.Sub(t.since) >= persistentAfter
 	if silent {
-		t.persistent = now.Sub(t.since) >= skipAfter && b.skips.Skip(target.Metadata.UID)
+		t.persistent = now.Sub(t.since) >= skipAfter && b.port.Skip(target.Metadata.UID)
 	}
 	t.backoff = nextMoveWait(t.backoff)
 	pause := max(t.backoff, slowPauseFactor*now.Sub(began))
@@ -89,14 +80,11 @@ func (b *blockedTargets) add(target *deadLetterTarget, f *moveFailure, began tim
 // skip has the connections of exclusive queues closed that have refused a copy. It reports whether the original may
 // leave. That waits until the closes are certain, because a crash of this node would otherwise hide the gap.
 func (m *Mover) skip(uids ...uint64) (mayLeave bool) {
-	if m.blocked.skips == nil {
-		return true
-	}
 	noted := true
 	for _, uid := range uids {
-		noted = m.blocked.skips.Skip(uid) && noted
+		noted = m.port.Skip(uid) && noted
 	}
-	return noted || !m.q.proposer.reached(feature.CopyNotes)
+	return noted
 }
 
 // obstacle returns the failure of a target whose next attempt is not due, or nil.

@@ -11,19 +11,10 @@ import (
 
 // This file carries out the plans for dead messages.
 
-// routingPort is a MovePort whose registry may lack the latest bindings.
-type routingPort interface {
-	// AwaitRoutes waits briefly until the registry has those of an exchange.
-	AwaitRoutes(exchange string)
-}
-
 // stepDeadLetters does the next thing that the dead messages need, and reports whether there was one.
 func (m *Mover) stepDeadLetters(ctx context.Context) (busy bool, f *moveFailure) {
-	if !m.rules.plans {
-		return true, m.beginOldest(ctx)
-	}
-	if port, ok := m.port.(routingPort); ok && m.q.Delivery().DeadLetterExchange != "" {
-		port.AwaitRoutes(m.q.Delivery().DeadLetterExchange)
+	if exchange := m.q.Delivery().DeadLetterExchange; exchange != "" {
+		m.port.AwaitRoutes(exchange)
 	}
 	plan := m.planDeadLetters()
 	dropped := plan.unroutable != nil || plan.unawaited != nil
@@ -57,15 +48,6 @@ func (m *Mover) stepDeadLetters(ctx context.Context) (busy bool, f *moveFailure)
 	return true, f
 }
 
-// beginOldest begins a move below control.MaintenanceVersion, where it cannot leave out any of the oldest messages.
-func (m *Mover) beginOldest(ctx context.Context) *moveFailure {
-	route := m.newRouter().routeKey("")
-	if route.why != nil {
-		return route.why
-	}
-	return m.openAndBegin(ctx, &route.targets[0].Queue, new(queue.MoveRequest))
-}
-
 // beginPlanned begins the move of a plan.
 func (m *Mover) beginPlanned(ctx context.Context, plan *deadLetterPlan) *moveFailure {
 	req, list := &queue.MoveRequest{Dead: true, Stamp: plan.stamp}, plan.messages
@@ -76,7 +58,7 @@ func (m *Mover) beginPlanned(ctx context.Context, plan *deadLetterPlan) *moveFai
 	}
 	if t := m.blocked.byUID[plan.target.Metadata.UID]; t != nil {
 		var n int
-		if t.why.code == wire.QueueFull && m.rules.routes {
+		if t.why.code == wire.QueueFull {
 			var f *moveFailure
 			if n, f = m.overflow(ctx, &plan.target.Queue, list); f != nil {
 				return f
@@ -118,22 +100,20 @@ func (m *Mover) advanceDeadLetters(ctx context.Context, move *queue.Move, target
 	switch t := m.rate(target); {
 	case f.takenBack:
 		m.blocked.add(&t, f, began)
-	case t.optional && m.rules.routes && m.blocked.add(&t, f, began).persistent:
+	case t.optional && m.blocked.add(&t, f, began).persistent:
 		if f.exceedsLimit() && !m.skip(t.Metadata.UID) {
 			return f
 		}
 		return m.leaveWith(ctx, queue.EndMove) // its copies count as made, so none arrives twice
-	case m.mayPark(&t):
+	case m.mayPark():
 		m.blocked.add(&t, f, began)
 		return m.leaveWith(ctx, queue.ParkMove) // until the target is tried again
 	}
 	return f
 }
 
-// mayPark reports whether a move to a target is set aside when it fails, because there may be other targets.
-func (m *Mover) mayPark(t *deadLetterTarget) bool {
-	return (!t.optional || m.blocked.skips != nil) && m.q.Delivery().DeadLetterExchange != "" && m.rules.parks
-}
+// mayPark reports whether a move is set aside when it fails, because there may be other targets.
+func (m *Mover) mayPark() bool { return m.q.Delivery().DeadLetterExchange != "" }
 
 // leaveWith closes the producer, and commits a command of a kind for the move under way.
 func (m *Mover) leaveWith(ctx context.Context, kind queue.Kind) *moveFailure {

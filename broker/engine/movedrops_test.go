@@ -9,7 +9,6 @@ import (
 	"weida/broker/queue"
 	"weida/broker/wire"
 	"weida/internal/cluster/capacity"
-	"weida/internal/cluster/feature"
 )
 
 func TestMoveReportsDropsBesideAPublisher(t *testing.T) {
@@ -17,7 +16,6 @@ func TestMoveReportsDropsBesideAPublisher(t *testing.T) {
 	for _, deadLetterQueue := range []string{"", "dead"} {
 		for _, selection := range []*queue.Selection{nil, {Offsets: []uint64{0, 1, 2}}} {
 			w := newMoveWorld(t)
-			w.control(control.Command{Raise: &control.Raise{To: feature.TargetDrops}})
 			w.apply("dead", control.QueueSpec{})
 			policy := control.DeliveryPolicy{MaxLength: 3, DeadLetterQueue: deadLetterQueue}
 			q, source := w.apply("q", control.QueueSpec{Delivery: policy}), w.apply("source", control.QueueSpec{})

@@ -14,15 +14,14 @@ import (
 // sourceStrength says how safe the messages of a mover's own queue are.
 type sourceStrength struct {
 	spec     *control.QueueSpec
-	replicas int  // those that it has, but no more than its spec asks for
-	replies  bool // see moveRules
+	replicas int // those that it has, but no more than its spec asks for
 }
 
 func (m *Mover) strength(s *control.State) sourceStrength {
 	spec := m.q.spec.Load()
 	source, _ := s.QueueOf(uint64(m.q.o.ID))
 	replicas := min(spec.Replicas, cmp.Or(len(source.Status.Placement), spec.Replicas))
-	return sourceStrength{spec, replicas, m.rules.replies}
+	return sourceStrength{spec, replicas}
 }
 
 // voters returns the replicas whose majority commits a queue's messages now. They are fewer than its spec asks for
@@ -36,7 +35,7 @@ func majority(replicas int) int { return replicas/2 + 1 }
 
 // rate says what a copy in a queue is worth. The durability of a lasting queue does not matter; see want.
 func (s sourceStrength) rate(target *control.Queue) deadLetterTarget {
-	if s.replies && target.Spec.IsExclusive() && routing.IsReplyQueue(target.Metadata.Name) {
+	if target.Spec.IsExclusive() && routing.IsReplyQueue(target.Metadata.Name) {
 		return deadLetterTarget{Queue: *target, sufficient: true, replies: true}
 	}
 	if s.spec.Delays { // any queue takes a publish
@@ -55,15 +54,12 @@ func (m *Mover) rate(target *control.Queue) (t deadLetterTarget) {
 	return t
 }
 
-// want returns the evidence that a move asks of a target: that of a commit there. From feature.RoutedDeadLetters on, a
-// flushed source also waits for the flush of a written target.
+// want returns the evidence that a move asks of a target: that of a commit there. A flushed source also
+// waits for the flush of a written target.
 func (m *Mover) want(target *control.Queue) wire.Want {
-	t, replicas, level := m.rate(target), target.Spec.Replicas, persistence(&target.Spec)
-	if t.sufficient || m.rules.routes { // otherwise the move would remove a message for a weaker copy
-		replicas = voters(target)
-	}
+	t, replicas, level := m.rate(target), voters(target), persistence(&target.Spec)
 	temporary := t.optional || (m.routesDue() && target.Spec.IsExclusive())
-	if m.rules.routes && !temporary && persistence(m.q.spec.Load()) == wire.Flushed {
+	if !temporary && persistence(m.q.spec.Load()) == wire.Flushed {
 		level = wire.Flushed
 	}
 	if replicas > 1 {

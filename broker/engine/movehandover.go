@@ -47,7 +47,7 @@ func (m *Mover) HandOver(ctx context.Context) error {
 }
 
 func (m *Mover) handOver(ctx context.Context) (first *moveFailure) {
-	if port, ok := m.port.(currentPort); ok && m.q.MayHandOver() && !port.CatchUp(ctx) {
+	if m.q.MayHandOver() && !m.port.CatchUp(ctx) {
 		return failure(wire.NotReady, "this node may not know the latest bindings")
 	}
 	m.chooseRules()

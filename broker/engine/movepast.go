@@ -83,8 +83,7 @@ func (m *Mover) forgetPasts() {
 // circles returns a failure if a message would return to a queue in which it has died, without a consumer and through
 // queues that all have a ttl or a maximum length. It could do so for ever.
 func (p *deadLetterPlanner) circles(msg *queue.Message, target *control.Queue) *moveFailure {
-	if !isAutomatic(msg.Dead.String()) || !discards(&p.router.policy) || !discards(&target.Spec.Delivery) ||
-		!p.m.rules.routes {
+	if !isAutomatic(msg.Dead.String()) || !discards(&p.router.policy) || !discards(&target.Spec.Delivery) {
 		return nil
 	}
 	if name := target.Metadata.Name; name != p.m.q.o.Name {

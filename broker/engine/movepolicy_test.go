@@ -16,7 +16,7 @@ func TestDeadMessagesWaitForADeadLetterQueue(t *testing.T) {
 		w := newMoveWorld(t)
 		q, d := w.apply("q", deadLettersTo("d")), w.apply("d", holding(1))
 		q.reject("a", "b")
-		q.wantTrouble("is full")
+		q.wantLastingTrouble("is full")
 		q.reject("c")
 		w.apply("q", control.QueueSpec{})
 		q.do(queue.Command{Kind: queue.Tick, Time: 1000})
@@ -42,13 +42,12 @@ func TestDeadMessagesWaitForADeadLetterQueue(t *testing.T) {
 
 // unfitTargets take the message "a", refuse "large", and have room for "c".
 var unfitTargets = map[string]control.QueueLimits{
-	"messageBytes or the nodes' messageMax, or name another dead-letter queue": {MessageBytes: 1},
-	"raise its limits.bytes, or name another dead-letter queue":                {Bytes: 2 * (queue.MessageCost + 100)},
+	"raise its limits.messageBytes, or name another dead-letter queue": {MessageBytes: 1},
+	"raise its limits.bytes, or name another dead-letter queue":        {Bytes: 2 * (queue.MessageCost + 100)},
 }
 
 var large = string(make([]byte, 1000))
 
-// Below control.MaintenanceVersion, the messages behind an unfit one wait too.
 // The policy names another dead-letter queue after a mover has failed at any point. Each message arrives in one of
 // the two, although the old one is now too weak for the source.
 func TestMoveLeavesAnUnfitTarget(t *testing.T) {
@@ -71,7 +70,7 @@ func TestMoveLeavesAnUnfitTarget(t *testing.T) {
 			q.wantPayloads()
 			first, _ := d.contents()
 			second, _ := e.contents()
-			if !slices.Equal(slices.Concat(first, second), []string{"a", large, "c"}) {
+			if !slices.Equal(slices.Sorted(slices.Values(slices.Concat(first, second))), []string{large, "a", "c"}) {
 				t.Errorf("%+v, point %d: %.5q, then %.5q", limits, n, first, second)
 			}
 		}

@@ -23,12 +23,12 @@ type RedriveRequest struct {
 	End     uint64   `json:"end,omitempty"`   // the offset after the highest one; 0 is the queue's end now
 	Count   uint64   `json:"count,omitempty"` // the most messages to move; 0 is no limit
 	DryRun  bool     `json:"dryRun,omitempty"`
-	// AllowDrops lets the messages push others out of their target. It needs cluster version 10.
+	// AllowDrops lets the messages push others out of their target.
 	AllowDrops bool `json:"allowDrops,omitempty"`
 
 	// Selection, with To, moves these messages in place of the ready ones; see moveselected.go.
 	Selection *queue.Selection `json:"-"`
-	// AskDrops returns Queue.Drops of a target. It is nil below cluster version 10.
+	// AskDrops returns Queue.Drops of a target. If it is nil, drops are not noticed.
 	AskDrops askDrops `json:"-"`
 }
 
@@ -283,7 +283,7 @@ func (m *Mover) redriveGroup(ctx context.Context, g *redriveGroup, res *RedriveR
 	if g.selection == nil {
 		req.Offsets = offsets
 	}
-	req.Stamp.MarksReturns = g.target.Spec.KeepsHistory() && m.rules.marksReturns
+	req.Stamp.MarksReturns = g.target.Spec.KeepsHistory()
 	if begun, f = m.begin(ctx, req, g.selection); f != nil {
 		if f.code != wire.LedElsewhere && f.code != wire.MessageUnavailable { // the entry may be in the log
 			f.code = wire.MutationIndeterminate
@@ -322,31 +322,22 @@ func (m *Mover) loadOf(msg *queue.Message, bounds capacity.Target) capacity.Load
 // BodyBytes returns the size of the present messages without their headers. It looks at all of them.
 func (q *Queue) BodyBytes() uint64 { return q.view().BodyBytes() }
 
-// describingStream is a MoveStream that can tell more about its target than Room does.
-type describingStream interface {
-	// BodyBytes returns Queue.BodyBytes of the target. It is not known before cluster version 10.
-	BodyBytes(ctx context.Context) (n uint64, known bool)
-	// ReadHistory sets into.History.
-	ReadHistory(ctx context.Context, into *capacity.Contents) *wire.Error
-}
-
 // contents returns what the open target has, as far as its bounds need that.
 func (m *Mover) contents(ctx context.Context, bounds capacity.Target) (has capacity.Contents, err *wire.Error) {
 	spec := &bounds.Queue.Spec
 	if bounds.IsBounded() && !spec.Stream {
 		has.Backlog.Messages, has.Backlog.Bytes, err = m.stream.Room(ctx)
 	}
-	stream, describes := m.stream.(describingStream)
-	if err != nil || !describes {
+	if err != nil {
 		return has, err
 	}
 	if spec.Delivery.MaxLengthBytes != 0 {
-		if n, ok := stream.BodyBytes(ctx); ok {
+		if n, ok := m.stream.BodyBytes(ctx); ok {
 			has.Backlog = has.Backlog.WithBodyBytes(n)
 		}
 	}
 	if spec.History.Bytes != 0 {
-		err = stream.ReadHistory(ctx, &has)
+		err = m.stream.ReadHistory(ctx, &has)
 	}
 	return has, err
 }

@@ -12,7 +12,6 @@ import (
 	"weida/broker/internal/amqp/properties"
 	"weida/broker/queue"
 	"weida/broker/wire"
-	"weida/internal/cluster/feature"
 	"weida/internal/protocol/routing"
 )
 
@@ -28,12 +27,6 @@ const (
 	// fullRequesterPause is how long the replies to a full requester wait before it is asked about again.
 	fullRequesterPause = time.Second
 )
-
-// requesterPort is a MovePort that can ask a requester's node. With any other, no requester is full.
-type requesterPort interface {
-	// RequesterIsFull reports whether too many replies are known to wait for a requester.
-	RequesterIsFull(ctx context.Context, requester control.Exclusive) bool
-}
 
 // deadReply is where an address leads.
 type deadReply struct {
@@ -54,7 +47,7 @@ func repliesOf(first string, further []string) (list []deadReply) {
 
 // allowReplies is called for a router whose keys name queues. If the fixed key is an address, the stamp records it.
 func (r *deadLetterRouter) allowReplies() {
-	if r.replies = r.m.rules.replies; !r.replies || !r.fixed {
+	if r.replies = true; !r.fixed {
 		return
 	}
 	key := r.defaultKey
@@ -70,11 +63,6 @@ func (r *deadLetterRouter) allowReplies() {
 func (r *deadLetterRouter) addRequester(s *control.State, m *routing.Message, route *deadLetterRoute) {
 	list := repliesOf(m.Key, m.FurtherKeys)
 	if len(list) == 0 {
-		return
-	}
-	if len(list) > 1 && !r.m.rules.severalReplies {
-		*route = deadLetterRoute{why: failure(wire.NeedsUpgrade, "a message has several addresses of direct reply-to, "+
-			"which needs cluster version %d; upgrade all nodes", feature.SeveralDeadReplies)}
 		return
 	}
 	route.requesters = make(map[string][]uint64)
@@ -132,17 +120,13 @@ func (f *fullRequesters) obstacle(requester uint64, now time.Time) *moveFailure 
 // admitReplies returns those messages of a plan for a reply queue that may be moved now. It leaves out the replies to
 // full requesters, and ends the list after MoveBytesMax, so that none gets far beyond its bound.
 func (m *Mover) admitReplies(ctx context.Context, plan *deadLetterPlan) (admitted []queue.Message) {
-	port, ok := m.port.(requesterPort)
-	if !ok {
-		return plan.messages
-	}
 	ctx, cancel := context.WithTimeout(ctx, requesterAnswerWait)
 	defer cancel()
 	owner, answers := plan.target.Spec.Lifetime.Exclusive, make(map[uint64]bool)
 	isFull := func(requester uint64) bool {
 		if _, asked := answers[requester]; !asked {
 			owner.Connection = requester
-			answers[requester] = port.RequesterIsFull(ctx, owner)
+			answers[requester] = m.port.RequesterIsFull(ctx, owner)
 		}
 		return answers[requester]
 	}

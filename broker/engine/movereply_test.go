@@ -8,17 +8,15 @@ import (
 	"weida/broker/control"
 	"weida/broker/queue"
 	"weida/broker/wire"
-	"weida/internal/cluster/feature"
 	"weida/internal/protocol/routing"
 )
 
 const replyQueueID = "ABCDEFGHIJKLMNOPQRSTUVWXYZ"
 
 // newReplyWorld returns a queue with three replicas whose dead letters go to their own keys.
-func newReplyWorld(t *testing.T, version uint32) (*moveWorld, *worldQueue) {
+func newReplyWorld(t *testing.T) (*moveWorld, *worldQueue) {
 	w := newRoutedWorld(t)
 	w.exclusive("other", control.QueueLimits{}) // registers the node, which must precede all queues
-	w.control(control.Command{Raise: &control.Raise{To: version}})
 	policy := control.DeliveryPolicy{DeadLetterExchange: control.DefaultExchange}
 	return w, w.apply("q", control.QueueSpec{Replicas: 3, Delivery: policy})
 }
@@ -46,7 +44,7 @@ func (p fullPort) RequesterIsFull(_ context.Context, requester control.Exclusive
 
 func TestDeadRepliesPassThoseOfAFullRequester(t *testing.T) {
 	t.Parallel()
-	w, q := newReplyWorld(t, feature.DeadReplies)
+	w, q := newReplyWorld(t)
 	replies := w.replyQueue()
 	q.rejectReplies("stalled", "a", "b")
 	q.rejectReplies("reading", "c")
@@ -62,16 +60,14 @@ func TestDeadRepliesPassThoseOfAFullRequester(t *testing.T) {
 func TestOnlyACurrentRegistryDropsADeadReply(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
-		version          uint32
 		answers, creates bool
 		stays            bool
 	}{
-		"the reply queue has gone":          {version: feature.DeadReplies, answers: true},
-		"a reply queue that the node lacks": {version: feature.DeadReplies, answers: true, creates: true},
-		"no control leader":                 {version: feature.DeadReplies, stays: true},
-		"an older cluster":                  {version: feature.DeadReplies - 1, answers: true, stays: true},
+		"the reply queue has gone":          {answers: true},
+		"a reply queue that the node lacks": {answers: true, creates: true},
+		"no control leader":                 {stays: true},
 	} {
-		w, q := newReplyWorld(t, c.version)
+		w, q := newReplyWorld(t)
 		q.rejectReplies("secret", "a")
 		var replies *worldQueue
 		q.run(q.NewMover(laggingPort{q, func() bool {

@@ -11,6 +11,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/queue"
 	"weida/broker/wire"
+	"weida/internal/cluster/capacity"
 	"weida/raftstore"
 	"weida/segment"
 )
@@ -19,6 +20,7 @@ import (
 type moveWorld struct {
 	*testing.T
 	registry *control.State
+	clock    manualClock
 	queues   map[uint64]*worldQueue // by uid
 	// fault is called before and after each command and publish. If it returns true, the call fails there.
 	fault func() bool
@@ -44,7 +46,7 @@ type worldQueue struct {
 func newMoveWorld(t *testing.T) *moveWorld {
 	w := &moveWorld{T: t, registry: control.NewState(), queues: map[uint64]*worldQueue{}}
 	w.fault = func() bool { return false }
-	w.control(control.Command{Raise: &control.Raise{To: control.DeliveryVersion}})
+	w.control(control.Command{Raise: &control.Raise{To: servedVersion}})
 	return w
 }
 
@@ -66,7 +68,7 @@ func (w *moveWorld) apply(name string, spec control.QueueSpec) *worldQueue {
 	q := w.queues[k.Metadata.UID]
 	if q == nil {
 		q = &worldQueue{w: w, Queue: New(Options{
-			Name: name, ID: raftstore.GroupID(k.Metadata.UID), Log: slog.New(slog.DiscardHandler), Clock: new(fakeClock),
+			Name: name, ID: raftstore.GroupID(k.Metadata.UID), Log: slog.New(slog.DiscardHandler), Clock: &w.clock,
 			ClusterVersion: w.registry.ClusterVersion,
 		})}
 		q.proposer.group, w.queues[k.Metadata.UID] = worldBodies{q: q}, q
@@ -200,6 +202,12 @@ func (q *worldQueue) Ask(_ context.Context, c queue.Command) (queue.Effect, *wir
 
 func (q *worldQueue) Registry(f func(*control.State)) { f(q.w.registry) }
 
+// The registry of a world is always current. No requester is full, and a skip is noted at once.
+func (*worldQueue) AwaitRoutes(string)                                      {}
+func (*worldQueue) CatchUp(context.Context) bool                            { return true }
+func (*worldQueue) RequesterIsFull(context.Context, control.Exclusive) bool { return false }
+func (*worldQueue) Skip(uint64) bool                                        { return true }
+
 func (q *worldQueue) Open(_ context.Context, t MoveTarget) (MoveStream, *wire.Error) {
 	q.w.wants = append(q.w.wants, t.Want)
 	target := q.w.queues[t.UID]
@@ -241,6 +249,7 @@ func (b worldBody) Read(p []byte) (int, error) {
 
 func (b worldBody) WriteTo(w io.Writer) (int64, error) { return io.Copy(w, struct{ io.Reader }{b}) }
 
+func (worldBody) Bytes() []byte   { return nil }
 func (b worldBody) Length() int64 { return b.Size() }
 func (b worldBody) Close() error  { b.q.open--; return nil }
 
@@ -297,6 +306,12 @@ func (s *worldStream) Flush(context.Context) (results []*wire.Error) {
 func (s *worldStream) Room(context.Context) (messages, bytes uint64, _ *wire.Error) {
 	c := s.target.Counts()
 	return c.Present(), c.Bytes - c.Present()*queue.MessageCost, nil
+}
+
+func (s *worldStream) BodyBytes(context.Context) (uint64, bool) { return s.target.BodyBytes(), true }
+
+func (s *worldStream) ReadHistory(context.Context, *capacity.Contents) *wire.Error {
+	return &wire.Error{Code: wire.NoHistory}
 }
 
 // deposed returns a copy of the queue that keeps the state and the spec that it has now.

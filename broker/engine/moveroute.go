@@ -74,17 +74,17 @@ func (m *Mover) newRouter() *deadLetterRouter {
 		r.stamp.Due = true
 		return r
 	}
-	r.stamp.LargeHeaders = m.rules.largeHeaders
-	r.stamp.DefaultExchangeIfAMQP = m.rules.routes && r.policy.DeadLetterExchange == ""
+	r.stamp.LargeHeaders = true
+	r.stamp.DefaultExchangeIfAMQP = r.policy.DeadLetterExchange == ""
 	if r.policy.DeadLetterExchange == "" {
-		r.fixed, r.stamp.DefaultExchange = true, spec.VirtualHost != "" && m.rules.routes
+		r.fixed, r.stamp.DefaultExchange = true, spec.VirtualHost != ""
 		r.allowReplies()
 		return r
 	}
 	prefix, byKey := r.policy.DefaultExchangePrefix()
 	m.port.Registry(func(s *control.State) {
 		_, exists := s.Exchange(r.policy.DeadLetterExchange)
-		byKey = byKey && !exists && m.rules.routes
+		byKey = byKey && !exists
 	})
 	switch r.defaultKey, r.fixed = r.policy.DeadLetterKey(); {
 	case r.fixed:
@@ -243,7 +243,7 @@ func (r *deadLetterRouter) lookUp(keys routedBy, m routing.Message) *deadLetterR
 		return optional
 	}
 	for {
-		if route := r.readRoute(keys, m); !m.Deferral.Run(m) {
+		if route := r.readRoute(m); !m.Deferral.Run(m) {
 			return route
 		}
 	}
@@ -257,11 +257,11 @@ func (m *Mover) isOptional(s *control.State, uid uint64) bool {
 }
 
 // readRoute is one attempt of lookUp.
-func (r *deadLetterRouter) readRoute(keys routedBy, m routing.Message) *deadLetterRoute {
+func (r *deadLetterRouter) readRoute(m routing.Message) *deadLetterRoute {
 	route := new(deadLetterRoute)
 	r.m.port.Registry(func(s *control.State) {
 		m.Absent = func(uid uint64) bool { return r.m.isOptional(s, uid) }
-		if route.why = r.checkPolicy(s); route.why == nil && r.m.rules.routes {
+		if route.why = r.checkPolicy(s); route.why == nil {
 			route.targets, route.why = r.allTargets(s, m)
 			r.markWays(s, m, route.targets)
 			route.unmatched = route.why != nil && r.matchesNothing(s, m)
@@ -269,8 +269,6 @@ func (r *deadLetterRouter) readRoute(keys routedBy, m routing.Message) *deadLett
 			if r.replies {
 				r.addRequester(s, &m, route)
 			}
-		} else if route.why == nil {
-			route.targets, route.why = r.onlyTarget(s, keys.key)
 		}
 	})
 	return route
@@ -329,25 +327,6 @@ func (r *deadLetterRouter) allTargets(s *control.State, m routing.Message) ([]de
 			"dead letters reach another queue", queues[0].Metadata.Name)
 	}
 	return append(lasting, optional...), nil
-}
-
-// onlyTarget routes below feature.RoutedDeadLetters, where a dead letter has one target that is not weaker.
-func (r *deadLetterRouter) onlyTarget(s *control.State, key string) ([]deadLetterTarget, *moveFailure) {
-	target, found := s.Queue(r.policy.DeadLetterQueue)
-	var whyNot string
-	if r.policy.DeadLetterExchange != "" {
-		target, whyNot = s.RouteDeadLetter(uint64(r.m.q.o.ID), key)
-	} else if !found {
-		_, whyNot = s.DeadLetterTargets(uint64(r.m.q.o.ID), routing.Message{Key: key})
-	}
-	if whyNot != "" {
-		return nil, failure(wire.UnknownQueue, "%s", whyNot)
-	}
-	if why := target.Spec.WeakerThan(*r.m.q.spec.Load()); why != "" {
-		return nil, failure(wire.NotOffered, "the dead-letter queue %q gives weaker evidence than this queue: its %s",
-			target.Metadata.Name, why)
-	}
-	return []deadLetterTarget{{Queue: target, sufficient: true}}, nil
 }
 
 // stillLeadsTo reports whether the dead messages of the move under way may go to its target.

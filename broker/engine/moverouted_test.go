@@ -9,15 +9,13 @@ import (
 	"weida/broker/control"
 	"weida/broker/queue"
 	"weida/broker/wire"
-	"weida/internal/cluster/feature"
 	"weida/internal/protocol/deaths"
 	"weida/internal/testbed/tier"
 )
 
-// newRoutedWorld returns a world at feature.RoutedDeadLetters.
+// newRoutedWorld returns a world whose queues are restored from a snapshot after each step of a move.
 func newRoutedWorld(t *testing.T) *moveWorld {
 	w := newMoveWorld(t)
-	w.control(control.Command{Raise: &control.Raise{To: feature.RoutedDeadLetters}})
 	w.snapshots = true
 	return w
 }
@@ -109,20 +107,6 @@ func TestEachTargetGetsOneCopy(t *testing.T) {
 	}
 }
 
-func TestSeveralTargetsNeedClusterVersion(t *testing.T) {
-	t.Parallel()
-	w := newUpgradedWorld(t)
-	a, b := w.apply("a", control.QueueSpec{}), w.apply("b", control.QueueSpec{})
-	q := w.fanOut("q", control.QueueSpec{}, a, b)
-	q.reject("x")
-	q.wantTrouble("reaches 2 queues, which needs cluster version 8")
-	a.wantPayloads()
-	w.control(control.Command{Raise: &control.Raise{To: feature.RoutedDeadLetters}})
-	q.wantIdle()
-	a.wantPayloads("x")
-	b.wantPayloads("x")
-}
-
 // A target that takes no copies holds the originals, and no other target. Each remedy releases them.
 func TestBlockedTargetHoldsUpNoOther(t *testing.T) {
 	t.Parallel()
@@ -203,7 +187,13 @@ func TestExclusiveQueueHoldsNoOriginal(t *testing.T) {
 		q.reject(numbered(3)...)
 		points := 0
 		w.fault = func() bool { points++; exclusive.down = points > n; return false }
-		q.wantLastingTrouble("")
+		m := q.NewMover(q)
+		for waited := time.Duration(0); !q.run(m); waited += time.Second {
+			if waited > 2*skipAfter {
+				t.Fatalf("point %d: %s", n, q.MoveTrouble())
+			}
+			w.clock.now = w.clock.now.Add(time.Second)
+		}
 		q.wantPayloads()
 		lasting.wantPayloads(numbered(3)...)
 		got, _ := exclusive.contents()
@@ -367,38 +357,38 @@ func TestDefaultExchangeReplacesTheRoute(t *testing.T) {
 }
 
 // A message that has died in a queue before dies there again, after it came in another way.
-func TestRedriveRestoresTheLatestRouteFromItsVersion(t *testing.T) {
+func TestRedriveRestoresTheLatestRoute(t *testing.T) {
 	t.Parallel()
-	for want, w := range map[string]*moveWorld{"first": newUpgradedWorld(t), "second": newRoutedWorld(t)} {
-		d := w.apply("d", control.QueueSpec{})
-		q := w.fanOut("q", control.QueueSpec{}, d)
-		q.publish(wire.Headers{
-			{Key: deaths.Header, Value: "q;rejected;1;10;first;first"},
-			{Key: wire.HeaderExchange, Value: "second"},
-			{Key: wire.HeaderRoutingKey, Value: "second"},
-		}, "x")
-		q.reject()
-		q.wantIdle()
-		d.redrive(RedriveRequest{To: q.uid()})
-		if _, got := q.contents(); got[0].Get(wire.HeaderExchange) != want || got[0].Get(wire.HeaderRoutingKey) != want {
-			t.Errorf("at cluster version %d the headers are %q", w.registry.ClusterVersion(), got[0])
-		}
+	const want = "second"
+	w := newRoutedWorld(t)
+	d := w.apply("d", control.QueueSpec{})
+	q := w.fanOut("q", control.QueueSpec{}, d)
+	q.publish(wire.Headers{
+		{Key: deaths.Header, Value: "q;rejected;1;10;first;first"},
+		{Key: wire.HeaderExchange, Value: "second"},
+		{Key: wire.HeaderRoutingKey, Value: "second"},
+	}, "x")
+	q.reject()
+	q.wantIdle()
+	d.redrive(RedriveRequest{To: q.uid()})
+	if _, got := q.contents(); got[0].Get(wire.HeaderExchange) != want || got[0].Get(wire.HeaderRoutingKey) != want {
+		t.Errorf("the headers are %q", got[0])
 	}
 }
 
-// Headers that are just within the old limit get their route and their deaths once the cluster takes large ones.
-func TestMoveMakesHeadersLargeOnlyFromItsVersion(t *testing.T) {
+// Headers that are just below the size of large ones get their route and their deaths.
+func TestMoveMakesHeadersLarge(t *testing.T) {
 	t.Parallel()
-	for want, w := range map[string]*moveWorld{"": newUpgradedWorld(t), "q": newRoutedWorld(t)} {
-		d := w.apply("d", control.QueueSpec{})
-		q := w.fanOut("q", control.QueueSpec{}, d)
-		q.publish(wire.Headers{{Key: "k", Value: strings.Repeat("v", wire.HeaderBytesMax-4)}}, "x")
-		q.reject()
-		q.wantIdle()
-		_, got := d.contents()
-		if _, counted := got[0].Lookup(deaths.Header); got[0].Get(wire.HeaderExchange) != want || counted != (want != "") {
-			t.Errorf("at cluster version %d the headers are %.40q", w.registry.ClusterVersion(), got[0])
-		}
+	const want = "q"
+	w := newRoutedWorld(t)
+	d := w.apply("d", control.QueueSpec{})
+	q := w.fanOut("q", control.QueueSpec{}, d)
+	q.publish(wire.Headers{{Key: "k", Value: strings.Repeat("v", wire.HeaderBytesMax-4)}}, "x")
+	q.reject()
+	q.wantIdle()
+	_, got := d.contents()
+	if _, counted := got[0].Lookup(deaths.Header); got[0].Get(wire.HeaderExchange) != want || !counted {
+		t.Errorf("the headers are %.40q", got[0])
 	}
 }
 

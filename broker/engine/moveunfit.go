@@ -81,9 +81,6 @@ func (m *Mover) retryUnfit(wait time.Duration) {
 	}
 }
 
-// lowStream is a MoveStream that also knows the lowest sequence that the target remembered when it was opened.
-type lowStream interface{ Low() uint64 }
-
 // takeBack ends a move whose first message has failed with f, so that the others do not wait behind it. It returns f
 // with takenBack set, unless the target has that message from an earlier attempt.
 func (m *Mover) takeBack(ctx context.Context, first *queue.MovedMessage, f *moveFailure) *moveFailure {
@@ -91,15 +88,10 @@ func (m *Mover) takeBack(ctx context.Context, first *queue.MovedMessage, f *move
 	if f := m.open(ctx, m.target); f != nil {
 		return f
 	}
-	if first.TargetSeq < m.stream.Next() {
-		stream, ok := m.stream.(lowStream)
-		if !ok {
-			return f
-		}
-		if first.TargetSeq >= stream.Low() { // otherwise this queue's log was taken back; see transfer
-			_, f := m.commit(ctx, queue.Command{Kind: queue.EndMove, Seq: first.TargetSeq, Limit: 1})
-			return f
-		}
+	// A sequence below Low means that this queue's log was taken back; see transfer.
+	if m.stream.Low() <= first.TargetSeq && first.TargetSeq < m.stream.Next() {
+		_, f := m.commit(ctx, queue.Command{Kind: queue.EndMove, Seq: first.TargetSeq, Limit: 1})
+		return f
 	}
 	if f := m.abort(ctx, first.TargetSeq, f.text); f != nil {
 		return f

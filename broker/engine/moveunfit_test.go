@@ -10,15 +10,7 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/queue"
-	"weida/broker/wire"
 )
-
-// newUpgradedWorld returns a world at control.MaintenanceVersion.
-func newUpgradedWorld(t *testing.T) *moveWorld {
-	w := newMoveWorld(t)
-	w.control(control.Command{Raise: &control.Raise{To: control.MaintenanceVersion}})
-	return w
-}
 
 // unfitCases make the message large unfit for the target d, and fit again.
 var unfitCases = map[string]struct {
@@ -61,7 +53,7 @@ func TestUnfitDeadLetterBlocksNoOther(t *testing.T) {
 	t.Parallel()
 	for name, c := range unfitCases {
 		for n, reached := 0, true; reached; n++ {
-			w := newUpgradedWorld(t)
+			w := newMoveWorld(t)
 			q, d := w.apply("q", deadLettersTo("d")), w.apply("d", control.QueueSpec{})
 			c.set(q, true)
 			q.reject("a", large, "c")
@@ -94,7 +86,7 @@ func TestUnfitDeadLetterBlocksNoOther(t *testing.T) {
 func TestUnfitDeadLetterKeepsTheLogsQuiet(t *testing.T) {
 	t.Parallel()
 	for name, c := range unfitCases {
-		w := newUpgradedWorld(t)
+		w := newMoveWorld(t)
 		q, _ := w.apply("q", deadLettersTo("d")), w.apply("d", control.QueueSpec{})
 		c.set(q, true)
 		q.reject(large)
@@ -113,7 +105,7 @@ func TestDeadLetterAtTheTargetsByteLimit(t *testing.T) {
 	t.Parallel()
 	needed := uint64(len(deadLetterHeaders("q", "0", "rejected", "1").Append(nil))+len(large)) + queue.MessageCost
 	for _, limit := range []uint64{needed - 1, needed} {
-		w := newUpgradedWorld(t)
+		w := newMoveWorld(t)
 		q, d := w.apply("q", deadLettersTo("d")), w.apply("d", control.QueueSpec{Limits: control.QueueLimits{Bytes: limit}})
 		q.reject(large)
 		if limit == needed {
@@ -130,7 +122,7 @@ func TestMessageBecomesUnfitDuringItsMove(t *testing.T) {
 	t.Parallel()
 	for name, c := range unfitCases {
 		for n, reached := 0, true; reached; n++ {
-			w := newUpgradedWorld(t)
+			w := newMoveWorld(t)
 			q, d := w.apply("q", deadLettersTo("d")), w.apply("d", control.QueueSpec{})
 			q.reject("a", large, "c")
 			failed := w.failAt(n)
@@ -151,7 +143,7 @@ func TestMessageBecomesUnfitDuringItsMove(t *testing.T) {
 // then above that of the unfit message, which it never stored.
 func TestUnfitMessageSurvivesALostAbort(t *testing.T) {
 	t.Parallel()
-	w := newUpgradedWorld(t)
+	w := newMoveWorld(t)
 	q, d := w.apply("q", deadLettersTo("d")), w.apply("d", control.QueueSpec{})
 	w.nodeRefusesLarge = true
 	q.reject(large, "b")
@@ -169,7 +161,7 @@ func TestUnfitMessageSurvivesALostAbort(t *testing.T) {
 func TestRedriveSkipsAnUnfitMessage(t *testing.T) {
 	t.Parallel()
 	for name, c := range unfitCases {
-		w := newMoveWorld(t) // it needs no new command
+		w := newMoveWorld(t)
 		q, d := w.apply("q", control.QueueSpec{}), w.apply("d", control.QueueSpec{})
 		c.set(q, true)
 		q.publish(nil, "a", large, "c")
@@ -201,7 +193,7 @@ func TestPendingRedriveIsTakenBackFromAFullTarget(t *testing.T) {
 func TestMoveEndsWithThePermission(t *testing.T) {
 	t.Parallel()
 	for n, reached := 0, true; reached; n++ {
-		w := newUpgradedWorld(t)
+		w := newMoveWorld(t)
 		setClient := func(publish string) {
 			spec := &control.ClientSpec{Fingerprint: "key", Publish: []string{publish}, Consume: []string{"q"}}
 			w.control(control.Command{Mutation: &control.Mutation{
@@ -225,50 +217,5 @@ func TestMoveEndsWithThePermission(t *testing.T) {
 		w.apply("q", deadLettersTo("d"))
 		q.wantIdle()
 		d.wantPayloads("a", "b", "c")
-	}
-}
-
-type adminRole bool
-
-func (a adminRole) IsAdmin() bool { return bool(a) }
-
-// A restored message is refused unless an admin sends it, the cluster version allows it, and a queue can have held it.
-func TestRestoredMessageIsChecked(t *testing.T) {
-	t.Parallel()
-	origin := wire.Headers{{Key: wire.HeaderOriginQueue, Value: "q"}}.Append(nil)
-	for _, c := range []struct {
-		admin, upgraded bool
-		f               wire.Publish
-		code            wire.Code
-		trusted         bool
-	}{
-		{true, true, wire.Publish{Headers: origin}, 0, true},
-		{true, false, wire.Publish{Headers: origin}, 0, false},
-		{false, true, wire.Publish{Headers: origin}, 0, false},
-		{true, true, wire.Publish{Headers: origin, Restored: &wire.Restored{Dead: "expired"}}, 0, true},
-		{true, true, wire.Publish{Headers: origin, Restored: &wire.Restored{UntrustedOrigin: true}}, 0, false},
-		{false, true, wire.Publish{Restored: &wire.Restored{Age: 1}}, wire.NotAllowed, false},
-		{true, false, wire.Publish{Restored: &wire.Restored{Age: 1}}, wire.NeedsUpgrade, false},
-		{true, true, wire.Publish{Restored: &wire.Restored{Dead: "bored", Attempts: 1}}, wire.OutOfRange, false},
-		{true, true, wire.Publish{Restored: &wire.Restored{Dead: "rejected"}}, wire.OutOfRange, false},
-		{true, true, wire.Publish{Restored: &wire.Restored{Dead: "rejected", Attempts: 1 << 61}}, wire.OutOfRange, false},
-		{true, true, wire.Publish{TTL: 1, Restored: &wire.Restored{Dead: "expired"}}, wire.OutOfRange, false},
-	} {
-		w := newMoveWorld(t)
-		if c.upgraded {
-			w = newUpgradedWorld(t)
-		}
-		p := &Producer{q: w.apply("q", control.QueueSpec{}).Queue, want: wire.Accepted()}
-		p.SetClient(adminRole(c.admin))
-		if _, err := p.Admit(&c.f, 1); err != nil || c.code != 0 {
-			if err == nil || err.Code != c.code {
-				t.Errorf("%+v: %v", c, err)
-			}
-			continue
-		}
-		command, err := queue.Decode(p.Command(&c.f))
-		if err != nil || command.TrustedOrigin != c.trusted || command.ClusterVersion() > w.registry.ClusterVersion() {
-			t.Errorf("%+v: %+v, %v", c, command, err)
-		}
 	}
 }

@@ -37,27 +37,20 @@ func (e *lateExchange) saw(exists bool, now time.Time) {
 	e.absent = !exists
 }
 
-// currentPort is a MovePort whose registry can catch up. With any other, no message is dropped.
-type currentPort interface {
-	// CatchUp waits until the registry has all that the control leader has, and reports whether it does.
-	CatchUp(ctx context.Context) bool
-}
-
 // canCatchUp reports whether the registry may be asked to catch up now.
 func (m *Mover) canCatchUp(now time.Time) bool {
-	_, current := m.port.(currentPort)
-	return current && !now.Before(m.dropsFrom)
+	return !now.Before(m.dropsFrom)
 }
 
 // mayDrop reports whether the queue drops unroutable messages.
 func (m *Mover) mayDrop() bool {
-	return m.routesDue() || (!m.keepsAll() && m.q.spec.Load().Delivery.HasMaxLength() && m.rules.drops)
+	return m.routesDue() || (!m.keepsAll() && m.q.spec.Load().Delivery.HasMaxLength())
 }
 
 // keepsAll reports whether the queue has asked that no dead letter is dropped.
 func (m *Mover) keepsAll() bool {
 	spec := m.q.spec.Load()
-	// Up to cluster version 8, only the ignored arguments record this strategy.
+	// An old spec records this strategy only in its ignored arguments.
 	return spec.Delivery.KeepUnroutable || strings.Contains(spec.IgnoredArguments, "x-dead-letter-strategy=at-least-once")
 }
 
@@ -90,7 +83,7 @@ func (r *deadLetterRouter) matchesNothing(s *control.State, m routing.Message) b
 // dropUnroutable drops those dead messages of a plan for which the current registry has no route either. It returns the
 // plan for the other messages.
 func (m *Mover) dropUnroutable(ctx context.Context, earlier *deadLetterPlan) (*deadLetterPlan, *moveFailure) {
-	if port, ok := m.port.(currentPort); !ok || !port.CatchUp(ctx) {
+	if !m.port.CatchUp(ctx) {
 		m.dropsFrom = m.q.o.Clock.Now().Add(catchUpPause)
 	}
 	m.chooseRules() // the registry may have learned of a higher version

@@ -6,7 +6,6 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/queue"
-	"weida/internal/cluster/feature"
 )
 
 // laggingPort is a port whose registry changes when it catches up.
@@ -20,17 +19,14 @@ func (p laggingPort) CatchUp(context.Context) bool { return p.catchUp() }
 // Of three messages, the first was dropped before the upgrade, and the second after it.
 func TestOnlyCurrentBindingsDropALetter(t *testing.T) {
 	for name, c := range map[string]struct {
-		version              uint32
 		answers, binds       bool
 		dead, dropped, moved uint64
 	}{
-		"no binding":                    {version: feature.UnroutableDrops, answers: true, dead: 1, dropped: 1},
-		"a binding that the node lacks": {version: feature.UnroutableDrops, answers: true, binds: true, moved: 2},
-		"no control leader":             {version: feature.UnroutableDrops, dead: 2},
-		"an older cluster":              {version: feature.UnroutableDrops - 1, answers: true, dead: 2},
+		"no binding":                    {answers: true, dead: 1, dropped: 1},
+		"a binding that the node lacks": {answers: true, binds: true, moved: 2},
+		"no control leader":             {dead: 2},
 	} {
 		w := newRoutedWorld(t)
-		w.control(control.Command{Raise: &control.Raise{To: c.version}})
 		target := w.apply("target", control.QueueSpec{})
 		q := w.fanOut("q", control.QueueSpec{Delivery: control.DeliveryPolicy{MaxLength: 1}})
 		q.do(queue.Command{Kind: queue.SetPolicy, Policy: new(PolicyOf(q.spec.Load()))})

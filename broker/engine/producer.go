@@ -9,11 +9,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"weida/broker/control"
 	"weida/broker/internal/amqp/properties"
 	"weida/broker/queue"
 	"weida/broker/wire"
-	"weida/internal/cluster/feature"
 	"weida/internal/host/wait"
 	"weida/internal/protocol/retry"
 	"weida/raftstore"
@@ -23,8 +21,7 @@ import (
 const WantTimeout = 5 * time.Second
 
 // ProducerStream receives the answers to a producer's messages: at most one for each message. Its methods are called
-// from any goroutine, including the shard, and must not block. If it has the methods ProducerMoved and ProducerFenced,
-// they are called when Producer.Moved and Producer.Fenced are closed.
+// from any goroutine, including the shard, and must not block.
 type ProducerStream interface {
 	// Evidence answers consecutive messages that reached their want. bytes is the sum of their sizes.
 	Evidence(f wire.EvidenceFrame, bytes int64)
@@ -34,11 +31,17 @@ type ProducerStream interface {
 	Refused(m Message, why *wire.Error)
 	// Indeterminate answers a message that may or may not be stored.
 	Indeterminate(m Message, why *wire.Error)
+	// Repeat precedes the answer to a message with a key that was stored before.
+	Repeat(m Message)
 	// Flush follows a series of answers.
 	Flush()
 	// Explain converts an error of the group into a refusal. moved reports that the client should open a new stream,
 	// because another replica serves the queue or soon will.
 	Explain(err error) (why *wire.Error, moved bool)
+	// ProducerMoved is called when Producer.Moved is closed. The stream stops reading.
+	ProducerMoved()
+	// ProducerFenced is called when Producer.Fenced is closed. The stream stops reading.
+	ProducerFenced()
 }
 
 // Message is an admitted message that waits for its answer.
@@ -102,7 +105,7 @@ type Producer struct {
 	instance uint64 // 0 if the client names none
 	number   uint64 // without an id, how many streams the instance had before
 	slot     uint64 // 0 without an id
-	epoch    uint64 // 0 at cluster version 1
+	epoch    uint64 // of the claim
 	firstNew uint64 // above every sequence that the queue had seen at the registration
 }
 
@@ -138,9 +141,7 @@ func (p *Producer) Moved() <-chan struct{} { return p.moved }
 func (p *Producer) markMoved() {
 	p.closeOnce.Do(func() {
 		close(p.moved)
-		if s, ok := p.stream.(interface{ ProducerMoved() }); ok {
-			s.ProducerMoved()
-		}
+		p.stream.ProducerMoved()
 	})
 }
 
@@ -180,8 +181,7 @@ func (p *Producer) Admit(f *wire.Publish, nodeMax int64) (Message, *wire.Error) 
 		return m, err
 	}
 	if m.inOrder {
-		tooOld := p.q.proposer.checkVersion(feature.PublishInOrder, "a publish in order")
-		if err := cmp.Or(tooOld, p.stop.refusal()); err != nil {
+		if err := p.stop.refusal(); err != nil {
 			return m, err
 		}
 	}
@@ -192,12 +192,12 @@ func (p *Producer) Admit(f *wire.Publish, nodeMax int64) (Message, *wire.Error) 
 		return m, err
 	}
 	if m.keyed {
-		if err := p.q.checkKey(f.Key); err != nil {
+		if err := wire.CheckIdempotencyKey(f.Key); err != nil {
 			return m, err
 		}
 	}
 	if len(f.CopiedTo) > 0 {
-		if err := p.checkCopiedTo(f); err != nil {
+		if err := checkCopiedTo(f); err != nil {
 			return m, err
 		}
 	}
@@ -207,7 +207,7 @@ func (p *Producer) Admit(f *wire.Publish, nodeMax int64) (Message, *wire.Error) 
 		}
 	}
 	if f.Codec != wire.NoCodec {
-		if err := p.q.checkCompressed(f); err != nil {
+		if err := checkCompressed(f); err != nil {
 			return m, err
 		}
 	}
@@ -283,10 +283,8 @@ func (p *Producer) Command(f *wire.Publish) []byte {
 func (p *Producer) describe(c *queue.Command, f *wire.Publish) {
 	c.Kind, c.HeaderBytes, c.Delay, c.TTL = queue.Publish, uint32(len(f.Headers)), notEarly(f.Delay), notEarly(f.TTL)
 	if p.hasID() {
-		c.Kind, c.Slot, c.Seq, c.Low = queue.PublishFrom, p.slot, f.Seq, f.Low
-	}
-	if p.epoch != 0 {
-		c.Kind, c.Epoch = queue.PublishClaimed, p.epoch
+		c.Kind, c.Slot, c.Epoch = queue.PublishClaimed, p.slot, p.epoch
+		c.Seq, c.Low = f.Seq, f.Low
 	}
 	if f.Codec != wire.NoCodec {
 		c.Codec, c.Length = queue.Codec(f.Codec), int64(len(f.Headers))+int64(f.OriginalLength)
@@ -294,37 +292,22 @@ func (p *Producer) describe(c *queue.Command, f *wire.Publish) {
 	if f.Key != "" {
 		c.Key = hashKey(p.identity, f.Key)
 	}
-	// A header that is no valid priority is an ordinary one, as any is below the cluster version of priorities.
-	if priority, ok := wire.PriorityOf(f.Headers); ok && p.q.proposer.reached(control.MaintenanceVersion) {
-		if c.Priority = priority; priority > wire.PriorityMax && !p.q.proposer.reached(feature.RaisedLimits) {
-			c.Priority = wire.PriorityMax
-		}
+	// A header that is no valid priority is an ordinary one.
+	if priority, ok := wire.PriorityOf(f.Headers); ok {
+		c.Priority = priority
 		if levels := p.q.spec.Load().PriorityLevels; levels != 0 {
 			c.Priority = uint8(min(uint64(c.Priority), levels-1))
 		}
 	}
 	p.describeSchedule(c, f)
 	// The protocol has no time to live of 0, so the AMQP listener asks for 1 ms.
-	c.Immediate = f.TTL == 1 && !c.Scheduled && p.q.proposer.reached(feature.ZeroLimits) &&
-		properties.ExpiresAtOnce(f.Headers)
-	if name := wire.GroupOf(f.Headers); len(name) > 0 && p.q.proposer.reached(feature.MessageGroups) {
+	c.Immediate = f.TTL == 1 && !c.Scheduled && properties.ExpiresAtOnce(f.Headers)
+	if name := wire.GroupOf(f.Headers); len(name) > 0 {
 		c.Group = GroupHash(name)
 	}
 	c.InOrder = f.InOrder
 	c.Routed = p.marksRouted()
 	p.describeRestored(c, f)
-}
-
-// MediumVersion is the cluster version from which an item may have a medium body (raftstore.Item.Medium).
-const MediumVersion = 3
-
-// NewBody starts the file of a large body of n bytes.
-func (p *Producer) NewBody(n int64) (raftstore.BodyWriter, error) {
-	body, err := p.q.Group().NewBody(n)
-	if err != nil {
-		_ = p.explain(err) // ends the stream if the queue has moved
-	}
-	return body, err
 }
 
 // explain converts an error of the group into a refusal, and ends the stream if the queue has moved.

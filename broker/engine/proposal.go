@@ -116,7 +116,7 @@ func (p *proposal) sendRefusals() {
 		default:
 			p.open++
 			if m.repeat {
-				p.producer.announceRepeat(m)
+				p.producer.stream.Repeat(*m)
 			}
 		}
 	}

@@ -11,7 +11,6 @@ import (
 	"weida/broker/control"
 	"weida/broker/queue"
 	"weida/broker/wire"
-	"weida/internal/cluster/feature"
 	"weida/internal/host/wait"
 	"weida/raftstore"
 )
@@ -83,7 +82,7 @@ func (r *proposer) encode(p *proposal, commands []queue.Command) ([]raftstore.It
 	items := make([]raftstore.Item, len(commands))
 	for i, c := range commands {
 		if c.Extended() {
-			if err := r.checkVersion(c.ClusterVersion(), "this request"); err != nil {
+			if err := r.checkVersion(&c); err != nil {
 				return nil, err
 			}
 			if p.need == tickIfDue {
@@ -99,7 +98,7 @@ func (r *proposer) encode(p *proposal, commands []queue.Command) ([]raftstore.It
 
 // outlivesProcess reports whether the queue takes messages again after a power cut.
 func (r *proposer) outlivesProcess() bool {
-	return r.spec.Load().Lifetime.Exclusive == control.Exclusive{} || !r.reached(feature.TemporaryLogs)
+	return r.spec.Load().Lifetime.Exclusive == control.Exclusive{}
 }
 
 // take removes a pending proposal and returns it.

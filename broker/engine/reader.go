@@ -29,18 +29,6 @@ type Reader struct {
 	resume   uint64               // after Suspend, the bytes of the next message that have been passed on
 }
 
-// bodyScanner is a group that reads consecutive bodies at once, as wal.Log does.
-type bodyScanner interface {
-	EachBodyFrom(first raftstore.BodyRef, fn func(ref raftstore.BodyRef, payload []byte) bool)
-}
-
-// EachBodyFrom implements bodyScanner.
-func (g *attachedGroup) EachBodyFrom(first raftstore.BodyRef, fn func(raftstore.BodyRef, []byte) bool) {
-	if scanner, ok := g.Group.(bodyScanner); ok {
-		scanner.EachBodyFrom(first, fn)
-	}
-}
-
 // passedMax is how many other bodies a scan passes in search of the next message.
 const passedMax = 16
 
@@ -156,8 +144,8 @@ func (r *Reader) prepare(end uint64) (*wire.Gap, error) {
 // readShort passes on r.message, and the short messages that follow it on the disk.
 func (r *Reader) readShort(end uint64, each func(*wire.Record) bool) (more bool, err error) {
 	m, first, passed := &r.message, r.next, 0
-	if scanner, ok := r.q.Group().(bodyScanner); ok && first+1 < end {
-		scanner.EachBodyFrom(bodyRef(m.Ref), func(ref raftstore.BodyRef, stored []byte) bool {
+	if first+1 < end {
+		r.q.Group().EachBodyFrom(bodyRef(m.Ref), func(ref raftstore.BodyRef, stored []byte) bool {
 			if ref != bodyRef(m.Ref) {
 				passed++
 				return passed < passedMax

@@ -11,7 +11,6 @@ import (
 
 	"weida/broker/queue"
 	"weida/broker/wire"
-	"weida/internal/cluster/feature"
 	"weida/internal/host/wait"
 )
 
@@ -167,7 +166,7 @@ func (q *Queue) mayHaveLostLeases(t *LeaderTerm) bool {
 	followsLoss := len(latest) > 0 && latest[len(latest)-1].Term == uint64(t.term)
 	lostAt := q.history.lostAt.Load()
 	recent := lostAt != nil && q.o.Clock.Now().Sub(*lostAt) < ReaderLeaseTime
-	return (followsLoss || recent) && q.proposer.reached(feature.ReaderHolders)
+	return followsLoss || recent
 }
 
 // HoldName is HoldNameFor for a reader whose client is not known. displace is called in place of NameHolder.End.

@@ -12,7 +12,6 @@ import (
 
 	"weida/broker/queue"
 	"weida/broker/wire"
-	"weida/internal/cluster/feature"
 	"weida/internal/host/wait"
 )
 
@@ -26,7 +25,7 @@ type Poll struct {
 	Identity   [32]byte      // of the client, who alone may settle the leases
 	Max        int           // the most deliveries; 1 to wire.ReceiveMax
 	AckTimeout time.Duration // of the leases; 0 is the policy's, or else queue.LeaseTimeout
-	Token      uint64        // names the poll in withdrawals; 0 for none, and below control.MaintenanceVersion
+	Token      uint64        // names the poll in withdrawals; 0 for none
 	From       string        // the client's address, for Held
 }
 
@@ -54,9 +53,9 @@ type Receiver struct {
 func (q *Queue) StartReceive(t *LeaderTerm, poll Poll) (*Receiver, error) {
 	lease := queue.Command{
 		Kind: queue.Lease, Identity: poll.Identity, Limit: uint64(poll.Max), Delay: millis(poll.AckTimeout),
-		Token: poll.Token, RaisesLimits: q.proposer.reached(feature.RaisedLimits),
+		Token: poll.Token, RaisesLimits: true,
 	}
-	if err := cmp.Or(q.CheckDelivery("leases"), checkCount("messages", poll.Max, wire.ReceiveMax),
+	if err := cmp.Or(checkCount("messages", poll.Max, wire.ReceiveMax),
 		checkDuration("ack timeout", lease.Delay)); err != nil {
 		return nil, err
 	}
@@ -187,7 +186,8 @@ func (r *Receiver) assigned(e queue.Effect) {
 	}
 }
 
-// pollStream is the ConsumerStream of a Receiver. It proposes no settles, so it gets only events.
+// pollStream is the ConsumerStream of a Receiver. It proposes no settles, so it gets only events. Its leases
+// outlast it, so the queue records their address and ends them with the permission.
 type pollStream struct{ r *Receiver }
 
 func (s pollStream) Event(e queue.Effect) (backlog int) {
@@ -202,7 +202,7 @@ func (s pollStream) Event(e queue.Effect) (backlog int) {
 		s.r.end(err)
 	case queue.SubscriptionsFull:
 		s.r.end(&wire.Error{Code: wire.TooManySubs, Detail: fmt.Sprintf(
-			"The limit is %d, and each waiting receive counts as one", s.r.q.SubscriptionsMax())})
+			"The limit is %d, and each waiting receive counts as one", queue.RaisedSubscriptionsMax)})
 	case queue.Excluded:
 		s.r.end(&wire.Error{Code: wire.InExclusiveUse})
 	default:
@@ -210,10 +210,15 @@ func (s pollStream) Event(e queue.Effect) (backlog int) {
 	return 0
 }
 
-func (pollStream) Settled(wire.Settled) {}
-func (pollStream) Dropped(error)        {}
-func (pollStream) Overdue(*wire.Error)  {}
-func (pollStream) PendingSettles() int  { return 0 }
+func (pollStream) Settled(wire.Settled)  {}
+func (pollStream) Extended(wire.Settled) {}
+func (pollStream) HoldEvents(bool)       {}
+func (pollStream) PolicyChanged()        {}
+func (pollStream) Revoked() bool         { return false }
+func (pollStream) From() string          { return "" }
+func (pollStream) Dropped(error)         {}
+func (pollStream) Overdue(*wire.Error)   {}
+func (pollStream) PendingSettles() int   { return 0 }
 
 // pollSet holds the polls of one LeaderTerm that have not ended. The zero value is empty.
 type pollSet struct {

@@ -8,7 +8,6 @@ import (
 	"weida/broker/control"
 	"weida/broker/queue"
 	"weida/broker/wire"
-	"weida/internal/cluster/feature"
 	"weida/internal/host/wait"
 	"weida/raftstore"
 )
@@ -92,7 +91,6 @@ func TestPollEndsWithItsFirstMessages(t *testing.T) {
 func TestPollHasNoMessageTwice(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
-	w.version = feature.Levers
 	n := w.leader(noPolicy)
 	n.publish(0)
 	received(t, n.poll(1, 0), 1)
@@ -218,9 +216,6 @@ func TestLeaseRequestsAreChecked(t *testing.T) {
 	refused("a long delay", settle(Settlement{Verb: queue.Release, Delay: 400 * day}), wire.OutOfRange)
 	n.group.refuse = raftstore.ErrFull
 	refused("a full inbox", receive(Poll{Max: 1}), wire.Overloaded)
-	w.version--
-	refused("an old cluster", receive(Poll{Max: 1}), wire.NeedsUpgrade)
-	refused("an old cluster", settle(Settlement{Verb: queue.Accept}), wire.NeedsUpgrade)
 	n.holdsNoPoll()
 }
 

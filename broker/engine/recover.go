@@ -6,19 +6,10 @@ import (
 	"weida/segment"
 )
 
-// Discard implements raftstore.Discarder.
-func (m *Machine) Discard(lacks func(segment.Commit) bool) (n uint64) {
-	return m.discard(func(s *queue.State) []queue.Effect { return s.Discard(byCommit(lacks), nil) })
-}
-
-// DiscardAbsent is Discard that reads only the bodies of the backlog. The group calls it in its place.
+// DiscardAbsent implements raftstore.Machine. It reads only the bodies of the backlog.
 func (m *Machine) DiscardAbsent(log *raftstore.LogReader) uint64 {
-	return m.discard(func(s *queue.State) []queue.Effect { return discardAbsent(s, log) })
-}
-
-func (m *Machine) discard(from func(*queue.State) []queue.Effect) uint64 {
 	before := m.q.Counts().Purged
-	m.effects = read(m.q, from)
+	m.effects = read(m.q, func(s *queue.State) []queue.Effect { return discardAbsent(s, log) })
 	m.dispatch(0, false)
 	m.effects = nil
 	return m.q.Counts().Purged - before

@@ -11,16 +11,15 @@ import (
 	"weida/raftstore"
 )
 
-// ClaimsVersion is the cluster version from which queue.Claim and queue.PublishClaimed may be written.
+// ClaimsVersion is the cluster version that introduced queue.Claim.
 const ClaimsVersion = 2
 
 // Claim asks for a producer id.
 type Claim struct {
-	ID             string
-	Client         [32]byte // the fingerprint of the client's key
-	Instance       uint64   // as in wire.OpenProducer
-	Resume         uint64   // as in wire.OpenProducer
-	ClusterVersion uint32
+	ID       string
+	Client   [32]byte // the fingerprint of the client's key
+	Instance uint64   // as in wire.OpenProducer
+	Resume   uint64   // as in wire.OpenProducer
 }
 
 // AskFunc puts a command into the queue's log and waits for its result, as Queue.Ask does.
@@ -30,8 +29,8 @@ type AskFunc func(context.Context, queue.Command) (queue.Effect, *wire.Error)
 // and its next unused one. Registrations of one id run one at a time.
 //
 // The older producer is fenced before the registration is proposed. All of its messages therefore precede the
-// registration in the log, and next is really unused. This holds at every cluster version. From ClaimsVersion on the
-// log also records the holder, so a fenced instance stays fenced under the next leader.
+// registration in the log, and next is really unused. The log also records the holder, so a fenced instance stays
+// fenced under the next leader.
 //
 // Producers of wire.SharedInstance do not fence each other. Any other instance fences them all through the log.
 //
@@ -50,19 +49,16 @@ func (p *Producer) Register(ctx context.Context, claim Claim, ask AskFunc) (low,
 	}
 	defer p.holder.unlock()
 	c := queue.Command{
-		Kind: queue.Register, Producer: claim.ID, Identity: claim.Client, Session: p.term.NewSession(),
+		Kind: queue.Claim, Producer: claim.ID, Identity: claim.Client, Session: p.term.NewSession(),
 		Instance: claim.Instance, Resume: claim.Resume,
 	}
-	older, instance := table.current(p.holder.key)
-	if err := p.checkResume(ctx, c, instance, ask); err != nil {
+	older := table.current(p.holder.key)
+	if err := p.checkResume(ctx, c, ask); err != nil {
 		return 0, 0, err
 	}
-	shared := claim.Instance == wire.SharedInstance && claim.ClusterVersion >= wire.DeliveryVersion
+	shared := claim.Instance == wire.SharedInstance
 	if older != nil && !(shared && older.instance == wire.SharedInstance) {
 		older.fence(claim.Instance)
-	}
-	if claim.ClusterVersion >= ClaimsVersion {
-		c.Kind = queue.Claim
 	}
 	e, err := askRegistration(ctx, c, ask)
 	if err != nil {
@@ -73,19 +69,13 @@ func (p *Producer) Register(ctx context.Context, claim Claim, ask AskFunc) (low,
 	if shared || read(p.q, func(s *queue.State) bool { return s.Vacant(claim.ID) }) {
 		p.firstNew = math.MaxUint64 // another stream may have stored any sequence, or another identity may take the id
 	}
-	if instance = claim.Instance; e.Epoch != 0 {
-		instance = 0 // the log records it
-	}
-	table.set(p.holder, p, instance)
+	table.set(p.holder, p)
 	return e.Low, e.Next, nil
 }
 
 // checkResume refuses an instance that returns after it has lost its id. The present holder is not disturbed.
-func (p *Producer) checkResume(ctx context.Context, c queue.Command, holder uint64, ask AskFunc) *wire.Error {
+func (p *Producer) checkResume(ctx context.Context, c queue.Command, ask AskFunc) *wire.Error {
 	reason := read(p.q, func(s *queue.State) queue.Reason { return s.CheckClaim(c) })
-	if reason == 0 && c.Resume != 0 && holder != 0 && holder != c.Instance {
-		reason = queue.Fenced
-	}
 	if reason == 0 {
 		return nil
 	}
@@ -102,10 +92,6 @@ func (p *Producer) checkResume(ctx context.Context, c queue.Command, holder uint
 
 func askRegistration(ctx context.Context, c queue.Command, ask AskFunc) (queue.Effect, *wire.Error) {
 	e, err := ask(ctx, c)
-	if err == nil && c.Kind == queue.Register && e.Epoch != 0 { // an earlier leader learned of ClaimsVersion first
-		c.Kind = queue.Claim
-		e, err = ask(ctx, c)
-	}
 	switch {
 	case err != nil:
 	case e.Kind == queue.Refused:
@@ -128,9 +114,7 @@ func (p *Producer) fence(instance uint64) {
 	p.fenceMu.Lock()
 	if !wait.Closed(p.fenced) {
 		close(p.fenced)
-		if s, ok := p.stream.(interface{ ProducerFenced() }); ok {
-			s.ProducerFenced()
-		}
+		p.stream.ProducerFenced()
 	}
 	p.fenceMu.Unlock()
 	p.q.proposer.signalProgress() // Publish may be waiting for a full inbox
@@ -153,15 +137,15 @@ func (p *Producer) FenceErr() *wire.Error {
 // Retire returns the command that makes the queue forget a client's producer id. From this call on, the producer that
 // holds the id gets no answer before its message is applied. The command leaves no tombstone; see Queue.Retire.
 func (t *LeaderTerm) Retire(id string, client [32]byte) queue.Command {
-	if p, _ := t.holders.current(holderKey{id, client}); p != nil {
+	if p := t.holders.current(holderKey{id, client}); p != nil {
 		p.retired.Store(true)
 	}
 	return queue.Command{Kind: queue.Retire, Producer: id, Identity: client, Session: t.NewSession()}
 }
 
-// Retire is LeaderTerm.Retire. From control.DeliveryVersion on, the queue then refuses the id's old sequences.
+// Retire is LeaderTerm.Retire with a tombstone. The queue then refuses the id's old sequences.
 func (q *Queue) Retire(t *LeaderTerm, id string, client [32]byte) queue.Command {
 	c := t.Retire(id, client)
-	c.Tombstone = q.proposer.mayTick()
+	c.Tombstone = true
 	return c
 }

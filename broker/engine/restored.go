@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"math"
 
-	"weida/broker/control"
 	"weida/broker/queue"
 	"weida/broker/wire"
 	"weida/internal/cluster/feature"
@@ -39,14 +38,12 @@ func (p *Producer) checkRestored(f *wire.Publish) *wire.Error {
 			"No message is dead with the reason %.40q after %d attempts", r.Dead, r.Attempts)}
 	case f.Delay|f.TTL != 0:
 		return &wire.Error{Code: wire.OutOfRange, Detail: "A dead message has no delay and no time to live"}
-	case reason == queue.DeadMaxLength:
-		return p.q.proposer.checkVersion(feature.MaxLength, "a message that a full queue has dropped")
 	}
-	return p.q.proposer.checkVersion(control.MaintenanceVersion, "a restored message")
+	return nil
 }
 
 // checkCopiedTo refuses a list of targets that does not rise, or whose message is not dead.
-func (p *Producer) checkCopiedTo(f *wire.Publish) *wire.Error {
+func checkCopiedTo(f *wire.Publish) *wire.Error {
 	valid := f.Restored != nil && f.Restored.Dead != ""
 	for i := 1; i < len(f.CopiedTo); i++ {
 		valid = valid && f.CopiedTo[i-1] < f.CopiedTo[i]
@@ -54,7 +51,7 @@ func (p *Producer) checkCopiedTo(f *wire.Publish) *wire.Error {
 	if !valid {
 		return &wire.Error{Code: wire.OutOfRange, Detail: "Only a dead message has copies, and their uids must rise"}
 	}
-	return p.q.proposer.checkVersion(feature.RestoredCopies, "a dead message with copies")
+	return nil
 }
 
 // describeRestored completes the command that publishes f.
@@ -62,7 +59,7 @@ func (p *Producer) describeRestored(c *queue.Command, f *wire.Publish) {
 	r := f.Restored
 	// A value may contain the key too. The message then has no origin, so its trust does not matter.
 	c.TrustedOrigin = bytes.Contains(f.Headers, []byte(wire.HeaderOriginQueue)) && (r == nil || !r.UntrustedOrigin) &&
-		p.ofAdmin() && p.q.proposer.reached(control.MaintenanceVersion)
+		p.ofAdmin()
 	if r == nil {
 		return
 	}

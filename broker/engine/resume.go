@@ -13,8 +13,6 @@ import (
 	"weida/internal/host/wait"
 )
 
-// The methods of this file need control.MaintenanceVersion. Below it, the proposals fail with wire.NeedsUpgrade.
-
 // SetToken makes the subscription resumable. It is called after SetIdentity and before Attach. If an earlier consumer
 // with the same identity and token still has the subscription, the stream gets queue.Resumed instead of queue.Attached.
 func (c *Consumer) SetToken(token uint64) {
@@ -29,19 +27,15 @@ func (c *Consumer) SetToken(token uint64) {
 	}
 }
 
-// holdingStream is a ConsumerStream that can keep its events from the client for a time.
-type holdingStream interface{ HoldEvents(hold bool) }
-
 // holdUntilDurable keeps the answer to a resumable attach from the client until the attach is durable. A queue with one
 // replica applies it before its flush. A power cut could then bring back an earlier subscription with the same token,
 // which would take the accept of a lost message for a repeat.
 func (c *Consumer) holdUntilDurable(attach *proposal) {
-	stream, ok := c.stream.(holdingStream)
-	if !ok || c.token == 0 || c.q.Replicated() {
+	if c.token == 0 || c.q.Replicated() {
 		return
 	}
-	stream.HoldEvents(true)
-	attach.durable = func(queue.Effect) { stream.HoldEvents(false) }
+	c.stream.HoldEvents(true)
+	attach.durable = func(queue.Effect) { c.stream.HoldEvents(false) }
 	attach.unknown = c.stream.Dropped
 }
 
@@ -58,7 +52,7 @@ func (c *Consumer) Suspend() { c.SuspendFor(ReattachGrace) }
 // SuspendFor is Suspend with another grace.
 func (c *Consumer) SuspendFor(grace time.Duration) {
 	q, detach := c.q, c.detach()
-	if q.spares(c.subscription, c.owner) {
+	if spares(c.subscription, c.owner) {
 		detach = closeCommand(c.subscription, c.session)
 	}
 	q.streams.removeConsumer(c.session)
@@ -75,13 +69,9 @@ func (c *Consumer) SuspendFor(grace time.Duration) {
 }
 
 // Detach ends a suspended session whose consumer is known not to resume. It does nothing if the subscription has
-// another session by then. Its deliveries use no attempt if the cluster version allows that.
+// another session by then. Its deliveries use no attempt.
 func (q *Queue) Detach(subscription string, session uint64) {
-	c := queue.Command{Kind: queue.Detach, Subscription: subscription, Session: session}
-	if q.canSpare(subscription) {
-		c = closeCommand(subscription, session)
-	}
-	q.proposer.proposeCleanup(c)
+	q.proposer.proposeCleanup(closeCommand(subscription, session))
 }
 
 // WithdrawPoll ends the poll that had an identity and a token, and withdraws its leases except for those at the offsets

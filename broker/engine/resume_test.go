@@ -18,17 +18,11 @@ func (n *node) withToken() *recorder {
 	return r
 }
 
-func upgradedWorld(t *testing.T) *world {
-	w := newWorld(t)
-	w.version = control.MaintenanceVersion
-	return w
-}
-
 // A replica that joins a group is started before it has a role. As leader it must still suspend the consumers before
 // its first Tick.
 func TestJoinedReplicaKeepsDeadlinesWaiting(t *testing.T) {
 	t.Parallel()
-	w := upgradedWorld(t)
+	w := newWorld(t)
 	joined := w.closedNode(0)
 	check(t, joined.q.Start(0))
 	n := w.leader(control.DeliveryPolicy{AckTimeout: control.Duration(time.Second)})
@@ -46,7 +40,7 @@ func TestJoinedReplicaKeepsDeadlinesWaiting(t *testing.T) {
 // A stream of an ended term attaches nothing if the node leads again. No timer would end that subscription.
 func TestConsumerOfAnEndedTermProposesNothing(t *testing.T) {
 	t.Parallel()
-	n := upgradedWorld(t).leader(noPolicy)
+	n := newWorld(t).leader(noPolicy)
 	c := n.withToken()
 	n.stepDown()
 	n.lead(raftstore.LeaderRole)
@@ -59,7 +53,7 @@ func TestConsumerOfAnEndedTermProposesNothing(t *testing.T) {
 // the one for the whole result, because it would then not withdraw the other.
 func TestPollThatLosesItsLeaderIsWithdrawnWhole(t *testing.T) {
 	t.Parallel()
-	w := upgradedWorld(t)
+	w := newWorld(t)
 	n := w.leader(noPolicy)
 	r, err := n.q.StartReceive(n.q.Leadership().Local, Poll{Identity: alice, Max: 2, Token: 7})
 	check(t, err)
@@ -83,7 +77,7 @@ func TestPollThatLosesItsLeaderIsWithdrawnWhole(t *testing.T) {
 // A node that stops refuses extensions for some seconds. No lease times out meanwhile, nor at once after the restart.
 func TestLeaseWaitsForAStoppingOwner(t *testing.T) {
 	t.Parallel()
-	w := upgradedWorld(t)
+	w := newWorld(t)
 	n := w.owner(noPolicy)
 	_, err := n.q.StartReceive(n.q.Leadership().Local, Poll{Identity: alice, Max: 1, AckTimeout: time.Second, Token: 7})
 	check(t, err)
@@ -105,7 +99,7 @@ func TestLeaseWaitsForAStoppingOwner(t *testing.T) {
 func TestStalledLogLeavesTimeToExtendALease(t *testing.T) {
 	t.Parallel()
 	for _, taken := range []bool{true, false} {
-		w := upgradedWorld(t)
+		w := newWorld(t)
 		n := w.leader(noPolicy)
 		n.publish(0)
 		extend := settlement(received(t, n.poll(1, time.Second), 1)[0], queue.Extend)
@@ -126,7 +120,7 @@ func TestStalledLogLeavesTimeToExtendALease(t *testing.T) {
 // withdrawal for done then, because the delivery would lose an attempt.
 func TestOvertakenStreamGetsNoAnswers(t *testing.T) {
 	t.Parallel()
-	n := upgradedWorld(t).leader(control.DeliveryPolicy{MaxAttempts: 1})
+	n := newWorld(t).leader(control.DeliveryPolicy{MaxAttempts: 1})
 	used := n.withToken()
 	check(t, used.Attach(1))
 	n.publish(0)

@@ -13,14 +13,8 @@ func (q *Queue) EndRevoked(mayConsume func(identity [32]byte) bool) (commands []
 			continue
 		}
 		held = true
-		switch {
-		case s.Session != 0 && q.streams.consumer(s.Session) != nil:
-		case q.canSpare(s.ID): // also the holder of leases
+		if s.Session == 0 || q.streams.consumer(s.Session) == nil { // also the holder of leases
 			commands = append(commands, closeCommand(s.ID, s.Session))
-		case IsEphemeral(s.ID):
-			commands = append(commands, queue.Command{Kind: queue.EndSubscriptions, Subscription: s.ID})
-		default: // a named subscription belongs to its queue, and another client may have taken it over by now
-			commands = append(commands, queue.Command{Kind: queue.Detach, Subscription: s.ID, Session: s.Session})
 		}
 	}
 	return commands, held

@@ -11,7 +11,7 @@ import (
 // named subscription stays, and so does what another client or an earlier release holds.
 func TestEndRevoked(t *testing.T) {
 	t.Parallel()
-	q := newUpgradedWorld(t).apply("q", control.QueueSpec{})
+	q := newMoveWorld(t).apply("q", control.QueueSpec{})
 	revoked, allowed := [32]byte{1}, [32]byte{2}
 	for i, c := range []queue.Command{
 		{Kind: queue.Attach, Subscription: "named", Identity: revoked, Token: 7},

@@ -25,14 +25,14 @@ func (p *Producer) schedulingOf(f *wire.Publish) scheduling {
 	if own == nil {
 		return scheduling{}
 	}
-	value, reached := schedule.In(own), q.proposer.reached(feature.DelayedExchanges)
+	value := schedule.In(own)
 	marked, sourceDue := schedule.CutMoved(own.Get(schedule.Header))
 	switch {
-	case f.Restored != nil && (!reached || f.Restored.Dead != ""):
+	case f.Restored != nil && f.Restored.Dead != "":
 		return scheduling{}
 	case f.Restored != nil: // a backup marks what is scheduled
 		value = marked
-	case sourceDue != 0 && reached && (marked == "") == (f.Delay == 0) && isMover:
+	case sourceDue != 0 && (marked == "") == (f.Delay == 0) && isMover:
 		return scheduling{scheduled: f.Delay != 0, sourceDue: sourceDue}
 	case value == schedule.AfterDelay && f.Delay == 0: // it is left from an earlier delay
 		value = cmp.Or(schedule.In(own.With(schedule.Header, "")), value)
@@ -42,7 +42,7 @@ func (p *Producer) schedulingOf(f *wire.Publish) scheduling {
 	case value == "":
 		return scheduling{}
 	case at == 0 && value == schedule.AfterDelay:
-		return scheduling{scheduled: reached && f.Delay != 0}
+		return scheduling{scheduled: f.Delay != 0}
 	case at == 0:
 		return scheduling{invalid: f.Restored == nil}
 	case f.Restored != nil:
@@ -50,9 +50,9 @@ func (p *Producer) schedulingOf(f *wire.Publish) scheduling {
 	}
 	now, _ := q.o.EarliestWallClock()
 	if left := at - now.UnixMilli(); left > 0 {
-		return scheduling{scheduled: reached, dueWall: uint64(at), left: uint64(left)}
+		return scheduling{scheduled: true, dueWall: uint64(at), left: uint64(left)}
 	}
-	if reached && f.Delay == 0 { // a message with the same time may still be waiting
+	if f.Delay == 0 { // a message with the same time may still be waiting
 		return scheduling{dueWall: uint64(at)}
 	}
 	return scheduling{}
@@ -73,7 +73,7 @@ func (p *Producer) checkSchedule(s scheduling, f *wire.Publish) *wire.Error {
 	case f.Delay != 0:
 		return &wire.Error{Code: wire.OutOfRange, Detail: "A message with a due time in its headers cannot have a delay too"}
 	}
-	return p.q.proposer.checkVersion(feature.DelayedExchanges, "a due time in a message's headers")
+	return nil
 }
 
 // describeSchedule completes the command that publishes f. While the Ticks have a doubted time of day, which may be far
@@ -82,9 +82,9 @@ func (p *Producer) describeSchedule(c *queue.Command, f *wire.Publish) {
 	s := p.schedulingOf(f)
 	c.Scheduled = s.scheduled
 	c.SourceDue = s.sourceDue
-	if s.scheduled && s.left != 0 && p.q.clock.isDoubted() {
+	if s.left != 0 && p.q.clock.isDoubted() {
 		c.Delay = notEarly(s.left)
-	} else if s.scheduled || s.left == 0 {
+	} else {
 		c.DueWall = s.dueWall
 	}
 }

@@ -117,8 +117,8 @@ func (q *Queue) readBody(ref queue.Ref, large *queue.Large) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	if b, ok := body.(interface{ Bytes() []byte }); ok && large == nil {
-		return b.Bytes(), body.Close()
+	if whole := body.Bytes(); whole != nil {
+		return whole, body.Close()
 	}
 	whole, err := io.ReadAll(body)
 	return whole, errors.Join(err, body.Close())

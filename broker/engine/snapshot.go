@@ -8,21 +8,13 @@ import (
 	"weida/segment"
 )
 
-// Bodies implements raftstore.Holder.
-func (m *Machine) Bodies(yield func(raftstore.BodyRef) bool) {
-	m.q.state.Bodies(func(r queue.Ref) bool { return yield(bodyRef(r)) })
-}
-
-// HeldBodies returns the same bodies as runs. The group calls it in place of Bodies.
-func (m *Machine) HeldBodies() raftstore.BodySource { return snapshot{m.q.view()} }
-
 // ListedBodies tells the group that only the backlog adds to the cost of a snapshot, if the queue has a history.
 func (m *Machine) ListedBodies() (n uint64, history bool) {
 	return m.q.state.Counts().Present(), m.q.state.KeepsHistory()
 }
 
 // Snapshot implements raftstore.Machine.
-func (m *Machine) Snapshot() raftstore.Source { return snapshot{m.q.view()} }
+func (m *Machine) Snapshot() raftstore.BodySource { return snapshot{m.q.view()} }
 
 // Restore implements raftstore.Machine.
 func (m *Machine) Restore(s raftstore.Source) error {
@@ -48,8 +40,6 @@ func (m *Machine) Restore(s raftstore.Source) error {
 
 // snapshot is the queue's state at one moment.
 type snapshot struct{ view *queue.View }
-
-var _ raftstore.BodySource = snapshot{}
 
 func (s snapshot) WriteTo(w io.Writer) (written int64, err error) {
 	s.view.Pieces(func(b []byte) bool {

@@ -1,24 +1,13 @@
 package engine
 
-import (
-	"weida/broker/queue"
-	"weida/internal/cluster/feature"
-)
+import "weida/broker/queue"
 
 // The AMQP listener releases a consumer's deliveries itself if the application is the cause of its end. What the leader
 // takes from such a consumer therefore uses no attempt, and no maximum length drops it. The same holds for any
 // consumer whose client loses its permission.
 
-// spares reports whether a subscription with an id and an owner is the listener's. That of basic.get has no owner
-// below cluster version 11.
-func (q *Queue) spares(id, owner string) bool {
-	return (owner != "" || queue.IsPull(id)) && q.canSpare(id)
-}
-
-// canSpare reports whether the cluster version allows the closeCommand of a subscription.
-func (q *Queue) canSpare(id string) bool {
-	return q.proposer.reached(feature.SparedDeliveries) || (IsEphemeral(id) && q.proposer.reached(feature.Levers))
-}
+// spares reports whether a subscription with an id and an owner is the listener's. That of basic.get may lack an owner.
+func spares(id, owner string) bool { return owner != "" || queue.IsPull(id) }
 
 // closeCommand ends a session and spares its deliveries. A named subscription stays.
 func closeCommand(subscription string, session uint64) queue.Command {
@@ -30,16 +19,14 @@ func closeCommand(subscription string, session uint64) queue.Command {
 
 // leavesSpared reports whether a consumer that ends has open deliveries, and is not the cause of its end.
 func (c *Consumer) leavesSpared() bool {
-	stream, tells := c.stream.(interface{ Revoked() bool })
-	revoked := tells && stream.Revoked() && c.q.canSpare(c.subscription)
-	return (revoked || c.q.spares(c.subscription, c.owner)) && len(c.OpenDeliveries()) > 0
+	return (c.stream.Revoked() || spares(c.subscription, c.owner)) && len(c.OpenDeliveries()) > 0
 }
 
 // detachBelow ends the sessions below a number, whose consumers have not returned.
 func (q *Queue) detachBelow(session uint64) {
 	var commands []queue.Command
 	for _, s := range read(q, (*queue.State).ListSubscriptions) {
-		if s.Session < session && s.Unsettled > 0 && q.spares(s.ID, s.Owner) {
+		if s.Session < session && s.Unsettled > 0 && spares(s.ID, s.Owner) {
 			commands = append(commands, closeCommand(s.ID, s.Session))
 		}
 	}

@@ -72,9 +72,7 @@ func (s *streamSet) announcePolicy() {
 	consumers := maps.Clone(s.consumers)
 	s.mu.Unlock()
 	for _, session := range slices.Sorted(maps.Keys(consumers)) {
-		if c, ok := consumers[session].(interface{ PolicyChanged() }); ok {
-			c.PolicyChanged()
-		}
+		consumers[session].PolicyChanged()
 	}
 }
 

@@ -5,10 +5,8 @@ import (
 	"fmt"
 	"time"
 
-	"weida/broker/control"
 	"weida/broker/queue"
 	"weida/broker/wire"
-	"weida/internal/cluster/feature"
 	"weida/raftstore"
 )
 
@@ -29,26 +27,23 @@ const (
 	tickNever                  // the commands must come before any deadline fires
 )
 
-// CheckDelivery refuses the use of a feature of control.DeliveryVersion in a cluster below that version.
-func (q *Queue) CheckDelivery(feature string) *wire.Error {
-	return q.proposer.checkVersion(control.DeliveryVersion, feature)
+// servedVersion is the lowest cluster version at which a node serves. Its commands may always be written.
+const servedVersion = 11
+
+// reached reports whether the commands of a cluster version may be written. Such a command in the log proves a version,
+// even if this node has yet to learn of it.
+func (r *proposer) reached(version uint32) bool {
+	return version <= servedVersion || r.logged.Load() >= version || r.version() >= version
 }
 
-func (r *proposer) checkVersion(version uint32, feature string) *wire.Error {
+// checkVersion refuses a command that the cluster version does not allow.
+func (r *proposer) checkVersion(c *queue.Command) *wire.Error {
+	version := c.ClusterVersion()
 	if r.reached(version) {
 		return nil
 	}
 	return &wire.Error{Code: wire.NeedsUpgrade, Detail: fmt.Sprintf(
-		"Cluster version %d is needed for %s; the cluster is at version %d", version, feature, r.version())}
-}
-
-// known returns the highest cluster version whose commands may be written. Such a command in the log proves a version,
-// even if this node has yet to learn of it.
-func (r *proposer) known() uint32 { return max(r.logged.Load(), r.version()) }
-
-// reached reports whether the commands of a cluster version may be written.
-func (r *proposer) reached(version uint32) bool {
-	return r.logged.Load() >= version || r.version() >= version
+		"Cluster version %d is needed for this request; the cluster is at version %d", version, r.version())}
 }
 
 // noteLogged is called on the shard with the cluster version that an applied command or a snapshot needs.
@@ -58,21 +53,16 @@ func (r *proposer) noteLogged(version uint32) {
 	}
 }
 
-// mayTick reports whether the commands of control.DeliveryVersion may be written.
-func (r *proposer) mayTick() bool { return r.reached(control.DeliveryVersion) }
-
 // stamped returns the items of a proposal, after a Tick if it needs one. The Tick is part of the proposal, so the
 // commands never reach the log without it.
 func (r *proposer) stamped(p *proposal, items []raftstore.Item) []raftstore.Item {
-	ordersDeaths := r.spec.Load().Delivery.KeepsDeadLetters() && r.reached(feature.DeathOrder)
+	ordersDeaths := r.spec.Load().Delivery.KeepsDeadLetters()
 	first := ordersDeaths && !r.ordersDeaths.Load() // a death before that Tick counts as one from before the upgrade
-	if p.need == tickNever || p.need == tickIfDue && !first && !r.time.due(p.began) || !r.mayTick() {
+	if p.need == tickNever || p.need == tickIfDue && !first && !r.time.due(p.began) {
 		return items
 	}
 	tick := queue.Command{Kind: queue.Tick, OrdersDeaths: ordersDeaths}
-	if tick.Time, tick.Wall, tick.Assumed = r.time.stamp(); tick.Assumed != 0 && !r.reached(feature.AssumedTime) {
-		tick.Assumed = 0
-	}
+	tick.Time, tick.Wall, tick.Assumed = r.time.stamp()
 	tick.Compared = tick.Assumed != 0 && r.spec.Load().KeepsHistory() && r.time.compared.Load()
 	p.tick = tick.Time
 	item := raftstore.Item{Command: tick.Append(make([]byte, 0, tickCommandMax))}

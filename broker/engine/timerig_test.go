@@ -72,7 +72,7 @@ func (g *inboxGroup) Propose(b *raftstore.Batch) error {
 	return g.refuse
 }
 
-func (*inboxGroup) Release(raftstore.BodyRef) {}
+func (*inboxGroup) ReleaseRun(raftstore.BodyRef, uint64) {}
 
 type logEntry struct {
 	term  raftstore.Term
@@ -90,7 +90,7 @@ type world struct {
 }
 
 func newWorld(t *testing.T) *world {
-	return &world{t: t, clock: manualClock{now: time.Unix(1_800_000_000, 0)}, version: control.DeliveryVersion}
+	return &world{t: t, clock: manualClock{now: time.Unix(1_800_000_000, 0)}, version: servedVersion}
 }
 
 // node is one replica of the world's queue.
@@ -245,7 +245,10 @@ func (a *answers) Evidence(f wire.EvidenceFrame, _ int64) {
 	}
 }
 
-func (*answers) Flush() {}
+func (*answers) Flush()          {}
+func (*answers) Repeat(Message)  {}
+func (*answers) ProducerMoved()  {}
+func (*answers) ProducerFenced() {}
 
 func (n *node) producer() (*Producer, *answers) {
 	n.w.t.Helper()
@@ -306,6 +309,10 @@ func (r *recorder) Event(e queue.Effect) int {
 
 func (r *recorder) Settled(f wire.Settled)  { r.settled = append(r.settled, f.Code) }
 func (r *recorder) Extended(f wire.Settled) { r.extended = append(r.extended, f.Code) }
+func (*recorder) HoldEvents(bool)           {}
+func (*recorder) PolicyChanged()            {}
+func (*recorder) Revoked() bool             { return false }
+func (*recorder) From() string              { return "" }
 func (*recorder) PendingSettles() int       { return 0 }
 
 func (n *node) consumer(subscription string, credit uint64) *recorder {

@@ -9,7 +9,6 @@ import (
 
 	"weida/broker/queue"
 	"weida/broker/wire"
-	"weida/internal/cluster/feature"
 )
 
 // Use describes a subscription or a producer id, as the queue's leader sees it.
@@ -25,8 +24,6 @@ type Use struct {
 	Unsettled uint64 // of a subscription
 	NextSeq   uint64 // of a producer
 	Messages  uint64 // of a producer: those that are in the queue
-	// Withdrawing, of a subscription, says that its consumer takes no more messages, and only settles those it has.
-	Withdrawing bool
 	// Session, Owner and From, of a subscription, are as in Held.
 	Session     uint64
 	Owner, From string
@@ -45,14 +42,13 @@ func (q *Queue) Subscriptions() []Use {
 	for i, s := range all {
 		stream := q.streams.consumer(s.Session)
 		connected := s.Session != 0 && stream != nil
-		w, tells := stream.(interface{ Withdrawing() bool })
 		list[i] = Use{
 			ID: s.ID, Identity: s.Identity, Connected: connected, Idle: elapsed(s.LastActivity, now), Timed: now != 0,
 			Active: connected && s.Active, Unsettled: s.Unsettled, spared: s.Session != 0 || s.Leases,
-			Withdrawing: tells && w.Withdrawing(), Session: s.Session, Owner: s.Owner,
+			Session: s.Session, Owner: s.Owner,
 		}
-		if a, tells := stream.(interface{ From() string }); tells {
-			list[i].From = a.From()
+		if stream != nil {
+			list[i].From = stream.From()
 		}
 	}
 	return sortedByID(list)
@@ -60,29 +56,8 @@ func (q *Queue) Subscriptions() []Use {
 
 // Consumers counts the attached subscriptions that ask for messages, and the polls whose messages are still leased. A
 // pull is not among them. One that has lost its stream is, because it holds its messages and may resume.
-func (q *Queue) Consumers() (n uint64) {
-	cancelsAreLogged := q.proposer.reached(feature.ExclusiveConsumers)
-	q.Read(func(s *queue.State) {
-		n = uint64(s.BusyPolls())
-		if cancelsAreLogged {
-			n += uint64(s.Consumers())
-			return
-		}
-		for session := range s.ConsumerSessions {
-			if w, tells := q.streams.consumer(session).(interface{ Withdrawing() bool }); !tells || !w.Withdrawing() {
-				n++
-			}
-		}
-	})
-	return n
-}
-
-// SubscriptionsMax returns how many subscriptions the queue may have.
-func (q *Queue) SubscriptionsMax() int {
-	if q.proposer.reached(feature.RaisedLimits) {
-		return queue.RaisedSubscriptionsMax
-	}
-	return queue.SubscriptionsMax
+func (q *Queue) Consumers() uint64 {
+	return read(q, func(s *queue.State) uint64 { return uint64(s.BusyPolls() + s.Consumers()) })
 }
 
 // Producers returns the queue's producer ids, sorted by id.
@@ -134,7 +109,7 @@ type Ending struct {
 }
 
 // EndSubscription ends a subscription of the list, and reports whether it did. Its unsettled messages return to the
-// queue, and its consumer gets wire.Unsubscribed. It needs control.DeliveryVersion.
+// queue, and its consumer gets wire.Unsubscribed.
 func (t *LeaderTerm) EndSubscription(ctx context.Context, u Use, how Ending, ask AskFunc) (bool, *wire.Error) {
 	c := queue.Command{Kind: queue.EndSubscriptions, Subscription: u.ID, Session: t.NewSession()}
 	if how.IfIdle { // an Idle of 0 would end a consumer that has attached since the list was made
@@ -144,7 +119,7 @@ func (t *LeaderTerm) EndSubscription(ctx context.Context, u Use, how Ending, ask
 }
 
 // EndProducer ends a producer id of the list, and reports whether it did. Any identity may then register the id, but
-// its old sequences are refused. It needs control.DeliveryVersion.
+// its old sequences are refused.
 //
 // A connected producer is fenced first, so each of its messages either precedes the command in the log or is refused.
 // Registrations of the id wait for the result.
@@ -165,7 +140,7 @@ func (t *LeaderTerm) EndProducer(ctx context.Context, u Use, how Ending, ask Ask
 		}
 		c.Idle = uint64(how.Idle.Milliseconds())
 	}
-	if p, _ := t.holders.current(h.key); p != nil {
+	if p := t.holders.current(h.key); p != nil {
 		p.ended.Store(true)
 		p.fence(0)
 	}

@@ -41,10 +41,7 @@ type Links struct {
 	byKey    map[endpoint.Fingerprint]*link // guarded by mu
 }
 
-var (
-	_ raftstore.Transport         = (*Links)(nil)
-	_ raftstore.PayloadBacklogger = (*Links)(nil)
-)
+var _ raftstore.Transport = (*Links)(nil)
 
 // hellosMax limits the concurrent incoming handshakes of one peer.
 const hellosMax = 4
@@ -273,7 +270,7 @@ func (l *Links) Payload(to raftstore.NodeID, shard int, frames []raftstore.Frame
 	}
 }
 
-// PayloadBacklog implements raftstore.PayloadBacklogger.
+// PayloadBacklog implements raftstore.Transport.
 func (l *Links) PayloadBacklog(to raftstore.NodeID, shard int) int {
 	if p := l.pairTo(to, 0); p != nil {
 		return p.shard(shard).backlog()

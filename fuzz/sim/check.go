@@ -72,6 +72,7 @@ import (
 //	H1 true answer   A confirmed settle took effect with its verb. An open delivery's settle or a repeat is not refused.
 //	H2 one handler   No handler sees a delivery that is withdrawn, so no two see the same attempt (handlercheck.go).
 //	H3 resume        A consumer that returns with its token keeps its deliveries, and gets nothing while it is away.
+//	H4 policy        A consumer is told of each change of its queue's delivery policy.
 //	S1 one body      A reader gets the stored message of each offset, and none that a flushed queue can lose.
 //	S2 true gaps     A reader gets consecutive offsets. It is told of each cut or replaced one, and of no other.
 //	S3 never early   History loses a message only beyond a limit, or by an admin's cut (historycheck.go).

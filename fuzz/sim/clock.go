@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"weida/internal/cluster/clocks"
-	"weida/internal/cluster/feature"
 	"weida/raftstore"
 )
 
@@ -88,7 +87,7 @@ func (n *node) startClocks() { n.clocks = clocks.NewSet(n.Now, n.wallClock) }
 
 // readClock records the wall clock of a peer, if the link to it is up.
 func (n *node) readClock(id raftstore.NodeID) {
-	if n.up && n.peers[id] && n.node(id).up && n.controller.state.ClusterVersion() >= feature.ClockReadings {
+	if n.up && n.peers[id] && n.node(id).up {
 		n.clocks.Record(uint64(id), n.node(id).wallClock(), n.Now())
 	}
 }

@@ -23,9 +23,7 @@ type options struct {
 	fat           bool   // most messages are long, so that segments roll
 	heldEvery     int    // the oracle checks one in so many of a leader's marks; 0 for none
 	moves         bool   // an operator moves queues and their leaders
-	raiseAt       micros // when the cluster version rises from 1; 0 if it starts higher
-	upgradeAt     micros // until then the cluster version stays below control.MaintenanceVersion
-	routedAt      micros // until then it stays below feature.RoutedDeadLetters
+	raiseAt       micros // when the cluster version rises from the one before the newest; 0 if it starts at the newest
 	bug           bugName
 
 	work           bool // the queues have delivery policies, and the clients use them (workrun.go)
@@ -113,6 +111,7 @@ func newCluster(o options) *cluster {
 		c.nodes = append(c.nodes, newNode(c, raftstore.NodeID(i+1)))
 	}
 	c.registry = newRegistry(c)
+	c.registry.raiseVersion()
 	return c
 }
 
@@ -161,16 +160,8 @@ func (c *cluster) deleteQueue(g *group) {
 
 // start boots the nodes and runs until the reconcilers have made every queue ready.
 func (c *cluster) start() {
-	if c.o.raiseAt == 0 {
-		c.registry.raiseVersion()
-	} else {
+	if c.o.raiseAt != 0 {
 		c.after(c.o.raiseAt, c.registry.raiseVersion)
-	}
-	if c.o.upgradeAt > c.o.raiseAt {
-		c.after(c.o.upgradeAt, c.registry.raiseVersion)
-	}
-	if c.o.routedAt != 0 {
-		c.after(c.o.routedAt, c.registry.raiseVersion)
 	}
 	for _, n := range c.nodes {
 		c.after(0, n.boot)

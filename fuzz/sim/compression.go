@@ -6,7 +6,6 @@ import (
 	"io"
 	"slices"
 
-	"weida/broker/control"
 	"weida/broker/engine"
 	"weida/broker/queue"
 	"weida/broker/wire"
@@ -32,8 +31,7 @@ func (m *message) makeCompressible() {
 func (s *producerStream) compress(a *attempt) {
 	a.payload = a.m.body
 	codec := wire.Codec((a.m.seq + uint64(a.m.sent)) % uint64(wire.Zstd+1))
-	if codec == wire.NoCodec || len(a.payload) < compression.SizeMin ||
-		s.n.controller.state.ClusterVersion() < control.MaintenanceVersion {
+	if codec == wire.NoCodec || len(a.payload) < compression.SizeMin {
 		return
 	}
 	f, length := *a.frame, len(a.payload)

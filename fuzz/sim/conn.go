@@ -1,7 +1,6 @@
 package main
 
 import (
-	"weida/broker/control"
 	"weida/broker/engine"
 	"weida/raftstore"
 )
@@ -69,20 +68,6 @@ func (c *conn) serving(g *group) (r *replica, term *engine.LeaderTerm) {
 		c.n.wake()
 	}
 	return r, l.Local
-}
-
-// mayWithdraw reports whether the node knows of the cluster version that withdrawals and tokens need.
-func (n *node) mayWithdraw() bool {
-	return n.controller.state.ClusterVersion() >= control.MaintenanceVersion
-}
-
-// allowedToken returns the token of a first frame, or 0 if the cluster version is too low for it.
-func (n *node) allowedToken(token uint64) uint64 {
-	if token != 0 && !n.mayWithdraw() {
-		n.stats.rule(tokenIgnored)
-		return 0
-	}
-	return token
 }
 
 // redirect returns the node that a client tries after r has ended its stream. r may be nil.

@@ -4,10 +4,10 @@ import (
 	"errors"
 	"slices"
 
+	"weida/broker/control"
 	"weida/broker/engine"
 	"weida/broker/queue"
 	"weida/broker/wire"
-	"weida/internal/cluster/feature"
 	"weida/internal/host/wait"
 	"weida/raftstore"
 )
@@ -29,7 +29,7 @@ const (
 type consumerStream struct {
 	*conn
 	client *consumer
-	token  uint64 // 0 for a released client, and below the cluster version
+	token  uint64 // 0 for a released client
 	r      *replica
 	term   *engine.LeaderTerm
 	engine *engine.Consumer
@@ -50,6 +50,17 @@ type consumerStream struct {
 	ended        bool
 
 	handsOver bool // its withdrawal of the credit lets the next single active consumer begin
+	revoked   bool // its client has lost the permission
+
+	holding bool                    // see HoldEvents
+	held    []heldEvent             // in order
+	policy  *control.DeliveryPolicy // that the client was told last; nil until the attach is applied
+}
+
+// heldEvent is an event whose frame waits for the end of HoldEvents.
+type heldEvent struct {
+	queue.Effect
+	frame func()
 }
 
 // newConsumerStream sends the first frame of a stream, which is late by a delay.
@@ -70,13 +81,12 @@ func (s *consumerStream) open() {
 		s.sendEnd(wire.LedElsewhere)
 		return
 	}
-	s.token = s.n.allowedToken(s.token)
 	s.engine.SetIdentity(s.client.identity)
 	s.engine.SetToken(s.token)
-	if s.n.seed%8 == 5 && s.n.controller.state.ClusterVersion() >= feature.PacedConsumers {
+	if s.n.seed%8 == 5 {
 		s.engine.SetPriority(int32(s.token%3) - 1)
 	}
-	s.handsOver = s.n.seed%3 == 1 && s.n.controller.state.ClusterVersion() >= feature.PacedConsumers
+	s.handsOver = s.n.seed%3 == 1
 	s.engine.SetHandsOver(s.handsOver)
 	if s.n.seed%4 == 3 {
 		s.engine.DelayAccepts()
@@ -86,6 +96,9 @@ func (s *consumerStream) open() {
 }
 
 func (s *consumerStream) poll() bool {
+	if s.policy != nil && !s.ended && s.failure == wire.OK && *s.policy != s.r.queue.Delivery() {
+		s.n.fail("H4 %v: %v has not been told of the policy %+v", s.r, s.client, s.r.queue.Delivery())
+	}
 	switch over := wait.Closed(s.r.queue.Gone()) || wait.Closed(s.term.Done()); {
 	case s.ended:
 	case s.closingUntil != 0:
@@ -144,12 +157,18 @@ func (s *consumerStream) abort() { s.ended = true }
 // end ends the stream, and then the session.
 func (s *consumerStream) end() {
 	s.sendEnd(s.failure)
-	served := s.failure == wire.OK || s.failure == wire.Stopping
+	for _, e := range s.held {
+		if e.Kind == queue.Assigned {
+			s.unwritten = append(s.unwritten, e.Effect)
+		}
+	}
+	s.held = nil
+	served := s.failure == wire.OK || s.failure == wire.Stopping || s.failure == wire.NotAllowed
 	switch {
 	case s.token != 0 && s.expectsResume():
 		s.engine.Suspend()
 		s.leave()
-	case served && s.n.mayWithdraw() && !s.withdrawn && s.engine.Propose(queue.Command{Kind: queue.WithdrawCredit}) == nil:
+	case served && !s.withdrawn && s.engine.Propose(queue.Command{Kind: queue.WithdrawCredit}) == nil:
 		s.closingUntil = s.n.now + withdrawWait
 		s.n.schedule(withdrawWait, s.n.wake)
 		s.n.wake()
@@ -173,7 +192,11 @@ func (s *consumerStream) close() {
 	if len(s.unwritten) > 0 {
 		s.n.stats.rule(unwrittenWithdrawn)
 	}
+	if s.revoked && s.withdrawn && len(s.engine.OpenDeliveries()) > 0 {
+		s.n.check.revokedWithDeliveries(s)
+	}
 	s.engine.CloseUnseen(s.unwritten)
+	s.r.revoked = ""
 	s.leave()
 }
 
@@ -197,24 +220,25 @@ func (s *consumerStream) Event(e queue.Effect) (backlog int) {
 			open = s.n.check.resumed(s.r, s.engine.OpenDeliveries())
 		}
 		offer := s.r.queue.Offer()
-		s.toClient(func() { s.client.attach(e, s.token != 0, offer, open) })
+		s.policy = new(s.r.queue.Delivery())
+		s.write(e, func() { s.client.attach(e, s.token != 0, offer, open) })
 	case queue.Assigned:
 		if s.closingUntil != 0 {
 			s.unwritten = append(s.unwritten, e)
 		} else if a := s.r.deliver(s.term, e, &s.nextNew); a != nil {
-			s.toClient(func() { s.client.deliver(a) })
+			s.write(e, func() { s.client.deliver(a) })
 		}
 	case queue.TimedOut:
-		s.toClient(func() { s.client.timedOut(delivery{e.Offset, e.Attempt}) })
+		s.write(e, func() { s.client.timedOut(delivery{e.Offset, e.Attempt}) })
 	case queue.Withdrawn:
 		s.withdrawn = true
-		s.toClient(s.client.creditWithdrawn)
+		s.write(e, s.client.creditWithdrawn)
 	case queue.Superseded:
-		s.unwritten = nil
+		s.unwritten, s.held = nil, nil
 		s.fail(wire.Superseded)
 		s.n.check.superseded(s)
 	case queue.ResumedElsewhere:
-		s.unwritten = nil
+		s.unwritten, s.held = nil, nil
 		if s.fail(wire.LeaderChanged); !s.closed {
 			s.n.stats.rule(resumeByOldStream)
 		}
@@ -225,10 +249,53 @@ func (s *consumerStream) Event(e queue.Effect) (backlog int) {
 	return 0
 }
 
+// write sends the frame of an event, unless events are held or the stream has ended.
+func (s *consumerStream) write(e queue.Effect, frame func()) {
+	switch {
+	case s.holding:
+		s.held = append(s.held, heldEvent{e, frame})
+	case s.closingUntil == 0 && !s.ended:
+		s.toClient(frame)
+	}
+}
+
+// HoldEvents implements engine.ConsumerStream.
+func (s *consumerStream) HoldEvents(hold bool) {
+	held := s.held
+	s.holding, s.held = hold, nil
+	for _, e := range held {
+		s.n.stats.rule(eventHeld)
+		s.write(e.Effect, e.frame)
+	}
+}
+
+// PolicyChanged implements engine.ConsumerStream. The frame changes nothing at the client, whose handlers extend their
+// deliveries by their own times.
+func (s *consumerStream) PolicyChanged() {
+	if s.policy != nil {
+		s.n.stats.rule(policyAnnounced)
+		s.policy = new(s.r.queue.Delivery())
+		s.write(queue.Effect{}, func() {})
+	}
+}
+
+// revoke ends the stream because its client has lost the permission. The client has it again when it restarts.
+func (s *consumerStream) revoke() {
+	s.revoked = true
+	s.fail(wire.NotAllowed)
+	s.n.wake()
+}
+
+// Revoked implements engine.ConsumerStream.
+func (s *consumerStream) Revoked() bool { return s.revoked && s.n.o.bug != "revokeFails" }
+
+// From implements engine.ConsumerStream.
+func (s *consumerStream) From() string { return s.client.String() }
+
 // Settled implements engine.ConsumerStream.
 func (s *consumerStream) Settled(f wire.Settled) { s.answer(f, false) }
 
-// Extended implements engine.ExtendingStream.
+// Extended implements engine.ConsumerStream.
 func (s *consumerStream) Extended(f wire.Settled) { s.answer(f, true) }
 
 func (s *consumerStream) answer(f wire.Settled, extends bool) {

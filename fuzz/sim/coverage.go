@@ -53,7 +53,7 @@ const (
 	producerEnded       rule = "producer id ended"
 	endedIDRefused      rule = "retry refused after the loss of an id"
 	subscriptionEnded   rule = "subscription ended"
-	needsUpgrade        rule = "refused below the cluster version"
+	policyAnnounced     rule = "consumer told of a new policy"
 	wallForward         rule = "wall clock steps forward"
 	wallBack            rule = "wall clock steps back"
 	leaderFromMonotonic rule = "new leader during a delay, by its monotonic clock"
@@ -83,7 +83,7 @@ const (
 	settleRepeated       rule = "repeated settle"
 	leaseSettleRepeated  rule = "repeated settle of a lease"
 	lateSettleRefused    rule = "settle after a timeout is no repeat"
-	tokenIgnored         rule = "token below the cluster version"
+	eventHeld            rule = "event held until the attach is durable"
 	tokenLost            rule = "token ended by a data-loss event"
 	stoppedInOrder       rule = "node stops in order"
 	handedOver           rule = "node hands over its leaderships"
@@ -102,8 +102,8 @@ var workCases = []rule{
 	refusedAtLength, expiredAtOnce, scheduledDelay, scheduledTTL, retryDelay,
 	redriven, moveRepeated, targetFull, targetLeaderless, moveTrouble, policyChanged, purged, producerEnded,
 	moveLeavesOut, bodyKept,
-	endedIDRefused, subscriptionEnded, needsUpgrade, wallForward, wallBack, leaderFromMonotonic, leaderFromWall,
-	unwrittenWithdrawn, lateSettleRefused, tokenIgnored,
+	endedIDRefused, subscriptionEnded, policyAnnounced, wallForward, wallBack, leaderFromMonotonic, leaderFromWall,
+	unwrittenWithdrawn, lateSettleRefused, eventHeld,
 }
 
 // The cases of cycle runs.
@@ -210,6 +210,8 @@ const (
 	resumed          rule = "delivery after a resume"
 	pauseEnded       rule = "pause that ends by itself"
 	consumerClosed   rule = "delivery of a closed consumer"
+	consumerRevoked  rule = "consumer loses its permission"
+	detachedSparing  rule = "delivery of a named subscription spared"
 	leasesClosed     rule = "lease of a closed consumer"
 	selectionRefused rule = "selection with a message that is held or gone"
 	blockedSelected  rule = "selection with a blocked message"
@@ -222,7 +224,7 @@ const (
 // leverCases must all happen in the lever runs.
 var leverCases = []rule{
 	resumed, pauseEnded, consumerClosed, leasesClosed, selectionRefused, blockedSelected, messageRemoved, messageMoved,
-	delayMoved, moveRepeated,
+	delayMoved, moveRepeated, consumerRevoked, detachedSparing,
 }
 
 // The cases of redo runs.

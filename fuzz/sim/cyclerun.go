@@ -7,7 +7,6 @@ import (
 	"weida/broker/control"
 	"weida/broker/queue"
 	"weida/broker/wire"
-	"weida/internal/cluster/feature"
 	"weida/internal/protocol/deaths"
 )
 
@@ -83,20 +82,16 @@ func (c *cluster) useTemporary(g *group) {
 		return
 	}
 	c.after(c.between(50*millisecond, 400*millisecond), func() { c.useTemporary(g) })
-	if c.registry.state.ClusterVersion() < control.MaintenanceVersion {
-		return
-	}
 	k, ended := c.rng.IntN(12), c.check.ledger(g.id).state.Ended()
 	if ended && k < 6 || c.registry.queue(g).Spec.Lifetime.Expires == 0 {
 		l := control.Lifetime{Expires: control.Duration(c.between(200*millisecond, second).duration()), AutoDelete: k%2 == 0}
 		c.registry.change(g, func(s *control.QueueSpec) { s.Lifetime = l })
 		return
 	}
-	declares := c.registry.state.ClusterVersion() >= feature.DeleteOnCancel
 	c.onLeader(g, func(t *task) {
 		switch k {
 		case 6:
-			_, _ = t.Ask(t.ctx, queue.Command{Kind: queue.Keep, Declares: declares})
+			_, _ = t.Ask(t.ctx, queue.Command{Kind: queue.Keep, Declares: true})
 		case 7:
 			use := queue.Command{Kind: queue.Attach, Subscription: "s", Session: t.term.NewSession()}
 			_, _ = t.Ask(t.ctx, use)
@@ -135,7 +130,7 @@ func (m *model) followUse(c *appliedCommand, effects []queue.Effect) (refused bo
 		m.count(lateUseRefused)
 	case ended && !u.ended && c.AtOnce && !attached && u.consumed && !u.declared:
 		m.count(lifetimeEnded)
-	case ended && !u.ended && (attached || expires.length == 0 || m.l.earlyUnassumed(expires, m.now+millisecond) > 0):
+	case ended && !u.ended && (attached || expires.length == 0 || earlyUnassumed(expires, m.now+millisecond) > 0):
 		m.k.fail("T1 g%d ends at %v, with a consumer: %v; its lifetime is %+v", m.g, m.now, attached, expires)
 	case ended && !u.ended:
 		m.count(lifetimeEnded)

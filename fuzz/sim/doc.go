@@ -38,7 +38,7 @@
 //   - A node pauses. Its ticks run at half or twice their speed, or jump.
 //   - Clients reconnect, crash, take over each other's producer ids, or stop in the middle of a large body.
 //   - An operator moves a queue between one, three and five replicas on any nodes, moves its leader, or restarts a node
-//     in order. The cluster version rises.
+//     in order. The cluster version rises from the one before the newest.
 //
 // Outside of a rollback or a redo run, disks never lose flushed data and bytes never rot, so every message that is
 // confirmed as flushed must survive. After the faults end, the cluster must converge within a bound. Then its final
@@ -117,7 +117,7 @@
 //
 // The fan-out run (fanoutrun.go) is a work run whose dead letters go through an exchange to three queues. These may be
 // full, written, or have fewer replicas, and the binding of one comes and goes. Each dead letter must arrive exactly
-// once in the two others. In a third of the seeds, the cluster gets the version for that during the run.
+// once in the two others. In a third of the seeds, the cluster version rises during the run.
 //
 // In the due run (duerun.go), the source is the queue of a delayed exchange. No message may leave it before its time.
 //
@@ -143,8 +143,8 @@
 //
 // # Lever runs
 //
-// The run levers (leverrun.go) is a work run in which an operator pauses queues, closes consumers, and removes and
-// moves messages.
+// The run levers (leverrun.go) is a work run in which an operator pauses queues, closes consumers, revokes their
+// permissions, and removes and moves messages.
 //
 // # Hand-over runs
 //

@@ -12,12 +12,10 @@ func dueOptions(o *options) {
 	o.fanOut = true
 	o.due = true
 	o.raiseAt = 0
-	o.upgradeAt = 0
 }
 
 // addDelayQueue creates a delayed exchange with its queue.
 func (c *cluster) addDelayQueue() *group {
-	c.registry.raiseVersion()
 	spec := control.QueueSpec{Delays: true, Delivery: control.DeliveryPolicy{DeadLetterExchange: retryExchange}}
 	g := c.addNamedQueue(routing.DelayQueue(retryExchange), pinned(spec, c.shuffled()[:3]...))
 	c.mutateDelayed(control.Create, &control.ExchangeSpec{Type: control.ExchangeFanout, Delayed: true})

@@ -23,14 +23,13 @@ var (
 
 // exchangeOptions turns the options of a seed into those of an exchange run. The other runs prove most evidence.
 func exchangeOptions(o *options) {
-	o.exchanges, o.raiseAt, o.upgradeAt = true, 0, 0
+	o.exchanges = true
 	o.heldEvery, o.proveEvery, o.fat, o.pace = 0, 8, false, 200*millisecond
 	o.snapshotBytes /= 4
 }
 
 // addExchanges creates the queues and the exchanges of an exchange run. The last queue is never bound.
 func (c *cluster) addExchanges() {
-	c.registry.raiseVersion()
 	for i, size := range []int{3, 3, c.drawReplicas(), 1} {
 		spec := pinned(control.QueueSpec{}, c.shuffled()[:size]...)
 		if size == 1 && c.chance(2) {

@@ -6,7 +6,6 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/queue"
-	"weida/internal/cluster/feature"
 	"weida/raftstore"
 )
 
@@ -15,7 +14,7 @@ func fanOutOptions(o *options) {
 	workOptions(o)
 	o.fanOut = true
 	if o.seed%3 == 1 {
-		o.routedAt = 4 * second
+		o.raiseAt = 4 * second
 	}
 }
 
@@ -54,7 +53,7 @@ func (c *cluster) fanOut(g *group, p *control.DeliveryPolicy) {
 	p.DeadLetterQueue, p.DeadLetterExchange, p.DeadLetterRoutingKey = "", retryExchange, retryKey
 	// Only the first policy has no route, because a message that has some of its copies would then need no others.
 	first := c.registry.queue(g).Metadata.Generation == 1
-	if first && !c.calm && c.o.seed%3 == 2 && c.registry.state.ClusterVersion() >= feature.UnroutableDrops {
+	if first && !c.calm && c.o.seed%3 == 2 {
 		p.MaxLength, p.DeadLetterRoutingKey = 1, unboundKey
 	}
 }

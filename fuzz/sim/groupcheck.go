@@ -10,10 +10,9 @@ import (
 // hasGroups reports whether the queues of this run have message groups at times, in place of a maximum length.
 func (c *cluster) hasGroups() bool { return c.o.seed%2 == 1 }
 
-// noteGroup gives a message the group of its header, if the queue has groups. A message may lack it if its leader had
-// yet to learn of the cluster version.
-func (m *model) noteGroup(c *appliedCommand, t *tracked) {
-	if m.policy.GroupConcurrency != 0 && (c.Group != 0 || !m.beganOlder()) {
+// noteGroup gives a message the group of its header, if the queue has groups.
+func (m *model) noteGroup(t *tracked) {
+	if m.policy.GroupConcurrency != 0 {
 		t.group, t.concurrency = t.m.headers.Get(wire.HeaderGroup), m.policy.GroupConcurrency
 	}
 }

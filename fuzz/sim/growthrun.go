@@ -34,7 +34,7 @@ var growthCases = []rule{
 
 // growthOptions turns the options of a seed into those of a growth run. The other runs prove the evidence.
 func growthOptions(o *options) {
-	o.nodes, o.growsTo, o.raiseAt, o.upgradeAt, o.moves = 1, 5+int(o.seed%3/2), 0, 0, false
+	o.nodes, o.growsTo, o.raiseAt, o.moves = 1, 5+int(o.seed%3/2), 0, false
 	o.heldEvery, o.proveEvery, o.fat, o.largePerMille, o.pace = 0, 1000, false, 0, 500*millisecond
 	o.transferBytes, o.faultTime = 8<<20, faultTime/2
 }

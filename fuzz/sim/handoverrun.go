@@ -16,12 +16,10 @@ func handOverOptions(o *options) {
 	workOptions(o)
 	o.handOver = true
 	o.raiseAt = 0
-	o.upgradeAt = 0
 }
 
 // addHandOverQueues creates an auto-delete queue and its successor, which may be small.
 func (c *cluster) addHandOverQueues() {
-	c.registry.raiseVersion()
 	size := pick(c.loop, []int{1, 3, 3, len(c.nodes)})
 	c.registry.commit(control.Command{Mutation: &control.Mutation{
 		Verb: control.Create, Kind: control.KindExchange, Name: hashExchange, At: c.unixMilli(),

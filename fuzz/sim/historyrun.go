@@ -9,7 +9,6 @@ import (
 	"weida/broker/engine"
 	"weida/broker/queue"
 	"weida/broker/wire"
-	"weida/internal/cluster/feature"
 	"weida/raftstore"
 )
 
@@ -22,7 +21,7 @@ func historyOptions(o *options) {
 	case 2, 3:
 		writtenOptions(o)
 	}
-	o.history, o.raiseAt, o.upgradeAt = true, 0, 0
+	o.history = true
 	o.heldEvery, o.proveEvery = 0, 8
 	o.snapshotBytes /= 4
 }
@@ -65,7 +64,7 @@ func (c *cluster) cutHistory(g *group) {
 	if before := c.rng.Uint64N(c.check.ledger(g.id).state.Next() + 1); !c.calm {
 		c.onLeader(g, func(t *task) {
 			cut := queue.Command{Kind: queue.CutHistory, Offset: before}
-			if before%2 == 1 && c.check.registry.state.ClusterVersion() >= feature.HistoryOrigins { // as a restore does
+			if before%2 == 1 { // as a restore does
 				cut.Origin = &queue.HistoryOrigin{UID: 1, End: before}
 			}
 			_, _ = t.Ask(t.ctx, cut)
@@ -219,14 +218,6 @@ func (c *cluster) readAll(g *group, on *replica) {
 			c.fail("S4 %v cannot read its history at offset %d: %v", on, r.at.Offset, err)
 		}
 	}
-}
-
-// EachBodyFrom lets readers scan the log.
-func (g watchedGroup) EachBodyFrom(first raftstore.BodyRef, fn func(raftstore.BodyRef, []byte) bool) {
-	type scanner interface {
-		EachBodyFrom(raftstore.BodyRef, func(raftstore.BodyRef, []byte) bool)
-	}
-	g.Group.(scanner).EachBodyFrom(first, fn)
 }
 
 // withoutRuns is a snapshot that names none of its inline bodies.

@@ -1,10 +1,8 @@
 package main
 
 import (
-	"io"
 	"slices"
 
-	"weida/internal/cluster/feature"
 	"weida/raftstore"
 )
 
@@ -18,11 +16,11 @@ func (s *producerStream) keep(a attempt) *raftstore.KeptBody {
 	n, choice := s.n, len(a.payload)
 	via := n.nodes[choice%len(n.nodes)]
 	r := via.replicas[s.r.id]
-	if !a.frame.Large || via == n || !via.up || r == nil || n.controller.state.ClusterVersion() < feature.OwnCopies {
+	if !a.frame.Large || via == n || !via.up || r == nil {
 		return nil
 	}
 	body := slices.Concat(a.frame.Headers, a.payload)
-	name, w := r.queue.Group().(raftstore.BodyKeeper).KeepBody(int64(len(body)), keptLimit)
+	name, w := r.queue.Group().KeepBody(int64(len(body)), keptLimit)
 	if w == nil {
 		return nil
 	}
@@ -41,21 +39,9 @@ func (s *producerStream) keep(a attempt) *raftstore.KeptBody {
 	return &name
 }
 
-// KeepBody implements raftstore.BodyKeeper.
-func (g watchedGroup) KeepBody(n, limit int64) (raftstore.KeptBody, io.WriteCloser) {
-	if keeper, ok := g.Group.(raftstore.BodyKeeper); ok {
-		return keeper.KeepBody(n, limit)
-	}
-	return raftstore.KeptBody{}, nil
-}
-
-// NewKeptBody implements raftstore.BodyKeeper.
+// NewKeptBody implements raftstore.Group.
 func (g watchedGroup) NewKeptBody(n int64, kept *raftstore.KeptBody) (raftstore.BodyWriter, error) {
-	keeper, ok := g.Group.(raftstore.BodyKeeper)
-	if !ok {
-		return g.NewBody(n)
-	}
-	body, err := keeper.NewKeptBody(n, kept)
+	body, err := g.Group.NewKeptBody(n, kept)
 	if err == nil {
 		g.r.lastBody = body.Ref()
 	}

@@ -20,7 +20,7 @@ func keysOptions(o *options) {
 	case 2, 3:
 		writtenOptions(o)
 	}
-	o.keys, o.raiseAt, o.upgradeAt = true, 0, min(o.upgradeAt, second)
+	o.keys = true
 	o.heldEvery, o.proveEvery, o.fat, o.pace = 0, 8, false, 100*millisecond
 	o.snapshotBytes /= 4
 }
@@ -29,20 +29,12 @@ func keysOptions(o *options) {
 func (c *cluster) startKeys() {
 	for _, g := range c.groups {
 		g.deduplication = control.Deduplication{Keys: pick(c.loop, []uint64{0, 5, 12}), Window: c.drawDuration(3, 3*second)}
-		c.boundKeys(g)
+		c.registry.change(g, func(s *control.QueueSpec) { s.Deduplication = g.deduplication })
 		if len(c.sourcesOf(g)) == 0 {
 			c.startProducer(g, "")
 			c.startProducer(g, "")
 		}
 	}
-}
-
-func (c *cluster) boundKeys(g *group) {
-	if c.registry.state.ClusterVersion() < control.MaintenanceVersion {
-		c.after(300*millisecond, func() { c.boundKeys(g) })
-		return
-	}
-	c.registry.change(g, func(s *control.QueueSpec) { s.Deduplication = g.deduplication })
 }
 
 // drawKey gives most new messages a key. A producer without an id sometimes takes that of a recent message, or also
@@ -74,9 +66,9 @@ func (s *producerStream) identity() (identity [32]byte) {
 	return identity
 }
 
-var _ engine.RepeatStream = (*producerStream)(nil)
+var _ engine.ProducerStream = (*producerStream)(nil)
 
-// Repeat implements engine.RepeatStream.
+// Repeat implements engine.ProducerStream.
 func (s *producerStream) Repeat(m engine.Message) {
 	if a, ok := s.pending[m.Seq]; ok {
 		a.repeat = true
@@ -117,7 +109,7 @@ func (k *checker) checkKey(g raftstore.GroupID, c *appliedCommand, e queue.Effec
 	case last == nil:
 	case later >= spec.Keys:
 		k.stats.rule(keyEvicted)
-	case l.earlyUnassumed(span{from: last.proposed, length: microsOf(time.Duration(spec.Window))}, c.proposed) == 0:
+	case earlyUnassumed(span{from: last.proposed, length: microsOf(time.Duration(spec.Window))}, c.proposed) == 0:
 		k.stats.rule(keyExpired)
 	default:
 		k.fail("K1 %v has the result %+v, and its key %s was stored %v and %d keys earlier; the spec is %+v", m, e, m.key,

@@ -38,7 +38,8 @@ func (m *model) checkLength(c *appliedCommand) {
 	counts := m.l.state.Counts()
 	ready, most := counts.Ready, m.policy.MaxLength
 	beyond := max(ready+counts.Unsettled, most) - most
-	if m.spared = min(m.spared, beyond); c.Kind == queue.CloseConsumer && m.drops() {
+	spares := c.Kind == queue.CloseConsumer || c.Kind == queue.DetachSparing
+	if m.spared = min(m.spared, beyond); spares && m.drops() {
 		if m.spared = beyond; counts.Dropped != m.counts.Dropped {
 			m.k.fail("O2 g%d: closing %q has dropped messages", m.g, c.Subscription)
 		}

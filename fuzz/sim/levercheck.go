@@ -26,6 +26,8 @@ func (m *model) followLever(c *appliedCommand, effects []queue.Effect) {
 			m.count(resumed)
 		}
 		m.pause = pauseModel{}
+	case queue.DetachSparing:
+		m.detachSparing(c)
 	case queue.CloseConsumer:
 		m.closeConsumer(c, effects[0])
 	case queue.Remove, queue.BeginMove:
@@ -55,9 +57,7 @@ func (m *model) closeConsumer(c *appliedCommand, e queue.Effect) {
 		case x == nil:
 		case x.poll && c.Subscription == "~lease-"+hex.EncodeToString(x.identity[:16]),
 			!x.poll && x == h && h.session == c.Session:
-			m.endDelivery(t, 0)
-			t.attempts--
-			t.withdrawn = true
+			m.spare(t)
 			returned++
 			m.count(map[bool]rule{true: leasesClosed, false: consumerClosed}[x.poll])
 		}
@@ -67,6 +67,41 @@ func (m *model) closeConsumer(c *appliedCommand, e queue.Effect) {
 	}
 	if h != nil && h.session == c.Session {
 		m.unsubscribe(c.Subscription)
+	}
+}
+
+// spare ends a delivery that uses no attempt, although a handler may have seen it.
+func (m *model) spare(t *tracked) {
+	m.endDelivery(t, 0)
+	t.attempts--
+	t.withdrawn = true
+}
+
+// detachSparing takes back the deliveries of a named subscription, which stays.
+func (m *model) detachSparing(c *appliedCommand) {
+	h := m.holders[c.Subscription]
+	if h == nil || h.session != c.Session {
+		return
+	}
+	for _, t := range m.all() {
+		if t.holder == h {
+			m.spare(t)
+			m.count(detachedSparing)
+		}
+	}
+	m.lose(h)
+}
+
+// revokedWithDeliveries is called when a consumer that has lost its permission ends. Its credit is withdrawn.
+func (k *checker) revokedWithDeliveries(s *consumerStream) {
+	k.stats.rule(consumerRevoked)
+	s.r.revoked = s.engine.Subscription()
+}
+
+// checkRevoked judges a command that the engine proposes while it ends such a consumer.
+func (k *checker) checkRevoked(r *replica, c *queue.Command) {
+	if r.revoked != "" && c.Subscription == r.revoked && (c.Kind == queue.Detach || c.Kind == queue.Unsubscribe) {
+		k.fail("O2 %v: the deliveries of %q use an attempt, because it has lost its permission", r, r.revoked)
 	}
 }
 

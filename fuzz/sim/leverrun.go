@@ -5,17 +5,14 @@ import (
 
 	"weida/broker/engine"
 	"weida/broker/queue"
-	"weida/internal/cluster/feature"
+	"weida/broker/wire"
 )
 
 // leverOptions turns the options of a seed into those of a lever run. That is a work run in which an operator also
-// pauses queues, closes consumers, and removes and moves messages.
+// pauses queues, closes consumers, revokes their permissions, and removes and moves messages.
 func leverOptions(o *options) {
 	workOptions(o)
 	o.levers, o.pace = true, 40*millisecond
-	if o.seed%5 != 0 { // the others reach the version of the commands late
-		o.raiseAt, o.upgradeAt = 0, 0
-	}
 }
 
 // useLevers acts as that operator while the faults last, and then resumes the queue.
@@ -25,10 +22,7 @@ func (c *cluster) useLevers(g *group) {
 		return
 	}
 	c.after(c.between(20*millisecond, 250*millisecond), func() { c.useLevers(g) })
-	if c.registry.state.ClusterVersion() < feature.Levers {
-		return
-	}
-	switch k := c.rng.IntN(10); {
+	switch k := c.rng.IntN(11); {
 	case k < 2:
 		pause := queue.Command{Kind: queue.Pause, Delay: pick(c.loop, []uint64{0, 300, 1000})}
 		c.onLeader(g, func(t *task) { _, _ = t.Ask(t.ctx, pause) })
@@ -38,6 +32,8 @@ func (c *cluster) useLevers(g *group) {
 		c.onLeader(g, c.closeConsumer)
 	case k < 7:
 		c.onLeader(g, c.removeSome)
+	case k < 8:
+		c.revokeConsumer(g)
 	default:
 		if r, to := c.leader(g), pick(c.loop, c.groups); r != nil && to != g {
 			c.redrive(g, engine.RedriveRequest{To: uint64(to.id), Selection: c.drawSelection(r)})
@@ -65,6 +61,20 @@ func (c *cluster) closeConsumer(t *task) {
 	if len(list) > 0 {
 		u := pick(c.loop, list)
 		_, _ = t.Ask(t.ctx, queue.Command{Kind: queue.CloseConsumer, Subscription: u.ID, Session: u.Session})
+	}
+}
+
+// revokeConsumer takes the permission from a consumer that holds messages.
+func (c *cluster) revokeConsumer(g *group) {
+	r := c.leader(g)
+	if r == nil {
+		return
+	}
+	for _, s := range r.streams {
+		if s, ok := s.(*consumerStream); ok && s.attached && s.failure == wire.OK && len(s.engine.OpenDeliveries()) > 0 {
+			s.revoke()
+			return
+		}
 	}
 }
 

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"slices"
 
-	"weida/broker/control"
 	"weida/broker/queue"
 	"weida/internal/lists"
 	"weida/raftstore"
@@ -210,7 +209,7 @@ func (k *checker) watchRecovery(r *replica) {
 	}
 }
 
-// Lost implements raftstore.LossRecorder.
+// Lost implements raftstore.Machine.
 func (r *replica) Lost(after wal.Mark, term raftstore.Term) {
 	if r.n.o.bug == "hideLoss" {
 		return
@@ -293,8 +292,7 @@ func (k *checker) givenUp(r *replica, err error) {
 func (k *checker) ownerLost(l *ledger, end raftstore.Index) {
 	for _, offset := range sortedKeys(l.stored) {
 		s := l.stored[offset]
-		if s.entry.Index > end && s.confirmed && l.written[s.entry] &&
-			k.registry.state.ClusterVersion() >= control.WrittenVersion {
+		if s.entry.Index > end && s.confirmed && l.written[s.entry] {
 			l.unreported = s.m
 		}
 	}

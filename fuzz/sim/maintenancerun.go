@@ -9,7 +9,7 @@ import (
 
 // maintenanceOptions turns the options of a seed into those of a maintenance run. The other runs prove the evidence.
 func maintenanceOptions(o *options) {
-	o.maintenance, o.raiseAt, o.upgradeAt = true, 0, 0
+	o.maintenance = true
 	o.heldEvery, o.proveEvery, o.fat, o.largePerMille, o.pace = 0, 100, false, 0, 100*millisecond
 	o.snapshotBytes /= 8
 	if o.repairs = o.seed%4 == 3; o.repairs {
@@ -19,7 +19,6 @@ func maintenanceOptions(o *options) {
 
 // addMaintenanceQueues creates two queues in which a message is dead after one failed attempt.
 func (c *cluster) addMaintenanceQueues() {
-	c.registry.raiseVersion()
 	for range 2 {
 		spec := pinned(control.QueueSpec{}, c.shuffled()[:c.drawReplicas()]...)
 		if c.o.repairs {

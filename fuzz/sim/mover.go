@@ -10,22 +10,30 @@ import (
 	"weida/broker/engine"
 	"weida/broker/queue"
 	"weida/broker/wire"
+	"weida/internal/admin/status"
+	"weida/internal/cluster/capacity"
 	"weida/raftstore"
 )
 
 // moverLinger is how long a mover that has nothing to do keeps its producer.
 const moverLinger = second
 
+// routesAge is how old the bindings of a node may be when it routes.
+const routesAge = second
+
 // mover runs the real engine.Mover of one leader term, and is its engine.MovePort.
 type mover struct {
 	*task
 	redrives  []engine.RedriveRequest
 	handsOver bool // a hand-over is asked for
+	woken     bool // the queue has announced work since the last step began
+	silent    bool // the registry has not become current in time
 }
 
 // startMover starts the replica's mover, unless it runs. It is engine.Options.MoveDue.
 func (r *replica) startMover() {
 	if r.mover != nil {
+		r.mover.woken = true
 		return
 	}
 	m := new(mover)
@@ -39,12 +47,16 @@ func (m *mover) run(t *task) {
 	r, real := t.r, t.r.queue.NewMover(m)
 	asked := func() bool { return len(m.redrives) > 0 || m.handsOver }
 	for t.ctx.Err() == nil {
+		m.woken = false
 		wait, idle := real.Step(t.ctx)
 		if r.queue.MoveTrouble() != "" {
 			r.n.stats.rule(moveTrouble)
 		}
 		if !idle {
-			t.within(microsOf(wait)+1, asked)
+			rest := real.Rest(wait)
+			if !t.within(microsOf(rest)+1, asked) && rest < wait {
+				t.within(microsOf(wait-rest), func() bool { return asked() || m.woken })
+			}
 		} else if !t.within(moverLinger, func() bool { return asked() || r.queue.MoveDue() }) {
 			break
 		}
@@ -53,6 +65,7 @@ func (m *mover) run(t *task) {
 			r.n.note("%v hands over: %v", r, real.HandOver(t.ctx))
 		}
 		if len(m.redrives) > 0 && t.ctx.Err() == nil {
+			m.redrives[0].AskDrops = m.askDrops
 			r.n.note("%v redrives: %+v", r, real.Redrive(t.ctx, m.redrives[0]))
 			m.redrives = m.redrives[1:]
 		}
@@ -66,7 +79,25 @@ func (m *mover) run(t *task) {
 // Registry implements engine.MovePort.
 func (m *mover) Registry(f func(*control.State)) { f(m.r.n.controller.state) }
 
-// CatchUp lets the mover drop unroutable messages.
+// AwaitRoutes implements engine.MovePort. Like a real node, it waits up to routesAge for the changes that are older
+// than that, and does not wait again while the control leader is silent.
+func (m *mover) AwaitRoutes(string) {
+	n := m.r.n
+	entries := n.registry.committedBy(n.now - routesAge)
+	current := func() bool { return n.controlApplied >= entries }
+	m.silent = !current() && (m.silent || !m.within(routesAge, current))
+}
+
+// askDrops is engine.RedriveRequest.AskDrops.
+func (m *mover) askDrops(_ context.Context, uid uint64) (capacity.Drops, *wire.Error) {
+	n := m.r.n
+	if r := n.leader(&group{id: raftstore.GroupID(uid)}); r != nil && n.net.connected(n, r.n) {
+		return r.queue.Drops(), nil
+	}
+	return capacity.Drops{}, &wire.Error{Code: wire.NoQuorum}
+}
+
+// CatchUp implements engine.MovePort.
 func (m *mover) CatchUp(context.Context) bool {
 	n := m.r.n
 	version := n.registry.state.Version()
@@ -149,6 +180,9 @@ func (s *moveStream) await(holds func() bool) bool {
 // Next implements engine.MoveStream.
 func (s *moveStream) Next() uint64 { return s.next }
 
+// Low implements engine.MoveStream.
+func (s *moveStream) Low() uint64 { return s.stream.low }
+
 // Send implements engine.MoveStream.
 func (s *moveStream) Send(_ context.Context, out engine.MoveMessage) {
 	r := s.mover.r
@@ -198,6 +232,25 @@ func (s *moveStream) Room(context.Context) (messages, size uint64, _ *wire.Error
 	}
 	n := s.stream.r.queue.Counts()
 	return n.Present(), n.Bytes - n.Present()*queue.MessageCost, nil
+}
+
+// BodyBytes implements engine.MoveStream.
+func (s *moveStream) BodyBytes(context.Context) (n uint64, known bool) {
+	if s.over || !s.reachable() {
+		return 0, false
+	}
+	return s.stream.r.queue.BodyBytes(), true
+}
+
+// ReadHistory implements engine.MoveStream.
+func (s *moveStream) ReadHistory(_ context.Context, into *capacity.Contents) *wire.Error {
+	if s.over || !s.reachable() {
+		return &wire.Error{Code: wire.ConnectionLost}
+	}
+	target := s.stream.r
+	info, _, err := target.queue.History()
+	into.History = *status.HistoryOf(info, target.queue.Readers(), target.n.wallClock())
+	return err
 }
 
 // Close implements engine.MoveStream.

@@ -115,6 +115,7 @@ var mutationList = []mutation{
 	bugOf(workOptions, "loseHeader", "W1", "a moved message loses a header"),
 	bugOf(leverOptions, "ignorePause", "O1", "a queue ignores a pause"),
 	bugOf(leverOptions, "closeFails", "O2", "the messages of a closed consumer use an attempt"),
+	bugOf(leverOptions, "revokeFails", "O2", "the messages of a consumer without permission use an attempt"),
 	bugOf(leverOptions, "removeDespiteHeld", "O3", "a removal goes on although a message is held or gone"),
 	bugOf(fanOutOptions, "firstTarget", "W10", "a dead letter leaves after its first copy"),
 	bugOf(fanOutOptions, "forgetCopy", "W6", "a queue does not record a copy"),

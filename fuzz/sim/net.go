@@ -24,6 +24,7 @@ type network struct {
 	loose     map[looseWant]bool
 	lose      func(from, to *node, kind string) bool // lets a scenario drop packets; may be nil
 	transfers []*transfer                            // in progress
+	payloads  []payloadPacket
 	packets   uint64
 }
 
@@ -162,14 +163,14 @@ func (w *network) heal() {
 	}
 }
 
-// send carries one packet, and calls deliver if it arrives.
-func (w *network) send(from, to *node, kind string, deliver func()) {
+// send carries one packet, and calls deliver if it arrives. It returns how long the packet is on its way.
+func (w *network) send(from, to *node, kind string, deliver func()) micros {
 	if !w.passes(from, to) || w.lose != nil && w.lose(from, to, kind) {
-		return
+		return 0
 	}
 	w.packets++
 	if w.c.rng.IntN(1000) < w.loss {
-		return
+		return 0
 	}
 	d := w.c.between(50, 700)
 	if w.c.rng.IntN(1000) < w.late {
@@ -181,6 +182,7 @@ func (w *network) send(from, to *node, kind string, deliver func()) {
 			to.schedule(0, deliver)
 		}
 	})
+	return d
 }
 
 // copies draws how many times a packet is sent.
@@ -226,17 +228,41 @@ func (n *node) Beat(id raftstore.NodeID, data []byte) {
 }
 
 // Payload implements raftstore.Transport.
-func (n *node) Payload(id raftstore.NodeID, _ int, frames []raftstore.Frame) {
+func (n *node) Payload(id raftstore.NodeID, shard int, frames []raftstore.Frame) {
 	to := n.node(id)
 	for range n.net.copies() {
 		list := copyFrames(frames)
 		n.net.noteLooseWants(n, list)
-		n.net.send(n, to, "payload", func() {
+		d := n.net.send(n, to, "payload", func() {
 			n.net.corruptBodies(to, list)
 			to.host.ReceivePayload(n.id, list)
 			to.wake()
 		})
+		packet := payloadPacket{n.id, id, shard, n.now + d, 0}
+		for _, f := range list {
+			packet.bytes += len(f.Data)
+		}
+		n.net.payloads = append(n.net.payloads, packet)
 	}
+}
+
+// payloadPacket is a packet of Payload that is on its way.
+type payloadPacket struct {
+	from, to raftstore.NodeID
+	shard    int
+	arrives  micros
+	bytes    int
+}
+
+// PayloadBacklog implements raftstore.Transport. A packet counts until it arrives.
+func (n *node) PayloadBacklog(to raftstore.NodeID, shard int) (total int) {
+	n.net.payloads = slices.DeleteFunc(n.net.payloads, func(p payloadPacket) bool { return p.arrives <= n.now })
+	for _, p := range n.net.payloads {
+		if p.from == n.id && p.to == to && p.shard == shard {
+			total += p.bytes
+		}
+	}
+	return total
 }
 
 // The layout of body frames and want frames, as far as corruptBodies needs it.

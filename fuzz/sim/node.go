@@ -11,7 +11,6 @@ import (
 	"weida/fsync/faultfs"
 	"weida/fsync/memfs"
 	"weida/internal/cluster/clocks"
-	"weida/internal/cluster/feature"
 	"weida/raftstore"
 	"weida/segment"
 	"weida/wal"
@@ -120,9 +119,7 @@ func (n *node) boot() {
 		Store: n.store, Shards: 1 + int(n.seed%2), ParkTicks: 5, SnapshotBytes: n.o.snapshotBytes,
 		Node: n.id, Transport: n, TransferBytes: n.o.transferBytes, RoomBytes: 1 << 20,
 		InboxMessages: n.o.inboxMessages, Event: n.hostEvent, FlushTicks: n.o.flushTicks,
-		CompareTicks: 5, Compare: func() bool {
-			return n.controller.state.ClusterVersion() >= feature.ComparedReplicas && n.o.bug != "noComparison"
-		},
+		CompareTicks: 5, Compare: func() bool { return n.o.bug != "noComparison" },
 		Retired: func(g raftstore.GroupID) bool { return n.controller.state.GroupRetired(uint64(g)) },
 		Wanted:  func(g raftstore.GroupID) bool { return n.controller.wanted(uint64(g)) },
 	})

@@ -290,7 +290,7 @@ func (m *model) published(c *appliedCommand, offset uint64) {
 	t.immediate = m.policy.TTLZero
 	m.noteSchedule(c, t)
 	m.notePriority(c, t)
-	m.noteGroup(c, t)
+	m.noteGroup(t)
 	if s.m.origin != nil {
 		m.copied(t)
 	}
@@ -401,8 +401,6 @@ func (m *model) settled(c *appliedCommand, t *tracked) {
 		m.withdrawn(t)
 	case c.Delay == 0:
 		m.failed(t, c.Verb, m.backoff(c, t))
-	case micros(c.Delay)*millisecond < askedDelayMin/2: // the engine returns a lease that did not reach its client
-		m.failed(t, c.Verb, span{})
 	default:
 		m.failed(t, c.Verb, span{c.proposed, asked, releaseDelay})
 	}

@@ -123,7 +123,6 @@ func (p *poller) receive(wait micros, each func(lease) (more bool)) (cancel func
 	c, left := dial(p.node(p.target)), false
 	c.sent = p.now + p.between(0, 2*millisecond) // so that a withdrawal may overtake the poll
 	p.request(c, func(t *task) func() {
-		poll.Token = c.n.allowedToken(poll.Token)
 		list, ok := t.receive(poll, wait, &left)
 		if !ok {
 			return nil
@@ -192,7 +191,7 @@ func (p *poller) withdrawPoll(token uint64, seen *queue.Offsets) {
 	}
 	p.request(dial(p.node(p.target)), func(t *task) func() {
 		c := queue.Command{Kind: queue.WithdrawPoll, Identity: p.identity, Token: token, Seen: seen}
-		if _, err := t.Ask(t.ctx, c); err != nil && err.Code != wire.NeedsUpgrade {
+		if _, err := t.Ask(t.ctx, c); err != nil {
 			return nil
 		}
 		return func() {}

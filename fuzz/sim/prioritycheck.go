@@ -23,13 +23,9 @@ func (m *message) priority() uint8 {
 	return uint8(n)
 }
 
-func (m *model) beganOlder() bool { return m.k.o.raiseAt+m.k.o.upgradeAt+m.k.o.routedAt > 0 }
-
-// notePriority checks the priority with which a message is stored. It may be lower if the cluster began at a version
-// with fewer priorities.
+// notePriority checks the priority with which a message is stored.
 func (m *model) notePriority(c *appliedCommand, t *tracked) {
-	lowered := c.Priority == 0 || c.Priority == min(t.m.priority(), wire.PriorityMax)
-	if t.priority = c.Priority; t.priority != t.m.priority() && (!m.beganOlder() || !lowered) {
+	if t.priority = c.Priority; t.priority != t.m.priority() {
 		m.k.fail("W9 g%d: %v has the priority %d, and is stored with %d", m.g, t.m, t.m.priority(), t.priority)
 	}
 	m.prioritized = m.prioritized || t.priority > 0

@@ -96,17 +96,13 @@ func (p *producer) run() {
 	}
 }
 
-// replace starts a new instance under the same id. This instance keeps publishing until it is fenced, but only if the
-// cluster has always recorded the holders of ids. Before that, only a crashed instance may be replaced.
+// replace starts a new instance under the same id. This instance keeps publishing until it is fenced.
 func (p *producer) replace() {
 	if !p.replaced {
 		p.note("%v is replaced", p)
 		p.stats.fault("producer replaced")
 		p.replaced = true
 		p.startProducer(p.g, p.id)
-	}
-	if p.o.raiseAt > 0 {
-		p.stop()
 	}
 }
 
@@ -244,12 +240,9 @@ func (p *producer) refused(seq uint64, why *wire.Error) {
 			p.fail("Q9 %v has no delay and is refused: %v", m, why)
 		}
 		p.resolve(m) // the queue's ttl ends during the delay
-	case wire.NeedsUpgrade:
-		p.stats.rule(needsUpgrade)
-		p.resolve(m)
 	case wire.ProducerFenced, wire.UnknownProducer:
 		p.lostID()
-	case wire.SequenceRetired, wire.SequenceTooFar, wire.SequenceConflict, wire.BadSequence:
+	case wire.SequenceRetired, wire.SequenceTooFar, wire.SequenceConflict, wire.BadSequence, wire.NeedsUpgrade:
 		p.fail("Q9 %v follows the protocol and is refused: %v", m, why)
 	default: // it is sent again
 	}

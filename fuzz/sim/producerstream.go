@@ -58,6 +58,7 @@ type producerStream struct {
 	r      *replica
 	term   *engine.LeaderTerm
 	engine *engine.Producer
+	low    uint64 // the lowest sequence that the queue remembered at the registration
 
 	// resume and cancel control the coroutine that runs engine.Producer.Register. They are nil when it has returned.
 	resume func() (struct{}, bool)
@@ -67,6 +68,8 @@ type producerStream struct {
 	pending   map[uint64]attempt // admitted and unanswered, by sequence
 	batch     engine.Batch       // gathered and not proposed
 	uploading bool
+	stopped   bool // it reads no more from the client
+	buffered  int  // with stopped: the frames of the inbox that had arrived before
 	ending    lag
 	ended     bool
 }
@@ -104,9 +107,8 @@ func (s *producerStream) register(suspend func(struct{}) bool) {
 		}
 		s.r.registering[id] = true
 		defer delete(s.r.registering, id)
-		s.claim.ClusterVersion = s.n.controller.state.ClusterVersion()
 		var refused *wire.Error
-		if _, next, refused = s.engine.Register(context.Background(), s.claim, s.asker(suspend)); refused != nil {
+		if s.low, next, refused = s.engine.Register(context.Background(), s.claim, s.asker(suspend)); refused != nil {
 			s.end(refused)
 			return
 		}
@@ -161,6 +163,9 @@ func (s *producerStream) poll() bool {
 // read admits the frames that have arrived and proposes them in batches. A large body or a full inbox holds up the
 // frames after it.
 func (s *producerStream) read() {
+	if s.stopped {
+		s.inbox = s.inbox[:s.buffered]
+	}
 	for !s.uploading && s.propose() && len(s.inbox) > 0 {
 		for len(s.inbox) > 0 && !s.uploading && len(s.batch.Items) < 3 {
 			a := s.inbox[0]
@@ -168,6 +173,7 @@ func (s *producerStream) read() {
 				break
 			}
 			s.inbox = s.inbox[1:]
+			s.buffered = len(s.inbox)
 			s.admit(a)
 		}
 	}
@@ -185,7 +191,7 @@ func (s *producerStream) admit(a attempt) {
 		s.Refused(m, refused)
 	case s.n.o.bug == "drop" && s.n.chance(30):
 		s.Evidence(wire.EvidenceFrame{First: m.Seq, Count: 1, Evidence: s.r.queue.Offer(), Offset: s.r.queue.Counts().In}, 0)
-	case a.frame.Large && (a.frame.Seq%2 != 0 || !s.takesMedium(engine.StoredLength(a.frame))):
+	case a.frame.Large && (a.frame.Seq%2 != 0 || !segment.IsMedium(engine.StoredLength(a.frame))):
 		s.upload(a, m)
 	default:
 		s.gather(m, s.inlineItem(a))
@@ -200,11 +206,6 @@ func (s *producerStream) inlineItem(a attempt) (item raftstore.Item) {
 	}
 	item.Kept = s.keep(a)
 	return item
-}
-
-// takesMedium reports whether a body of n bytes may be proposed as a medium one.
-func (s *producerStream) takesMedium(n int64) bool {
-	return segment.IsMedium(n) && s.n.controller.state.ClusterVersion() >= engine.MediumVersion
 }
 
 func (s *producerStream) gather(m engine.Message, item raftstore.Item) {
@@ -252,6 +253,10 @@ func (s *producerStream) upload(a attempt, m engine.Message) {
 		defer n.wake()
 		if s.ended {
 			file.Abort()
+			return
+		}
+		if s.stopped {
+			s.failUpload(m, file, &wire.Error{Code: wire.BodyBroken})
 			return
 		}
 		k := min(uploadPiece, len(rest)-unsent)
@@ -392,4 +397,18 @@ func (s *producerStream) Flush() {}
 // Explain implements engine.ProducerStream.
 func (s *producerStream) Explain(err error) (why *wire.Error, moved bool) {
 	return engine.Refusal(err), s.r.queue.LedElsewhere(err) || errors.Is(err, raftstore.ErrStopped)
+}
+
+// ProducerMoved implements engine.ProducerStream.
+func (s *producerStream) ProducerMoved() { s.stopReading() }
+
+// ProducerFenced implements engine.ProducerStream.
+func (s *producerStream) ProducerFenced() { s.stopReading() }
+
+// stopReading ends a large body, and ignores the frames that arrive from now on. The others are still answered.
+func (s *producerStream) stopReading() {
+	if !s.stopped {
+		s.stopped, s.buffered = true, len(s.inbox)
+		s.n.wake()
+	}
 }

@@ -24,7 +24,6 @@ func redoOptions(o *options) {
 	case 3:
 		writtenOptions(o)
 	}
-	o.raiseAt = 0
 	o.proveEvery = 4
 	o.ringSizes = []int64{0, 64 << 10, 256 << 10, 256 << 10, 1 << 20, 1 << 20}
 }

@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"weida/broker/control"
-	"weida/internal/cluster/feature"
 	"weida/internal/lists"
 	"weida/raftstore"
 )
@@ -16,6 +15,7 @@ type registry struct {
 	c       *cluster
 	members []control.Member
 	log     []control.Command
+	times   []micros       // when each command of log was committed
 	state   *control.State // the whole log applied
 	leader  *node          // nil if there is none
 	// committed is called after each entry. It may be nil.
@@ -43,6 +43,7 @@ func controlIndex(i int) uint64 { return uint64(control.GenesisIndex + 1 + i) }
 func (r *registry) commit(command control.Command) control.Result {
 	result := r.state.Apply(controlIndex(len(r.log)), command)
 	r.log = append(r.log, command)
+	r.times = append(r.times, r.c.now)
 	if q := result.Queue; q != nil && result.Changed {
 		r.c.note("registry: g%d is %s, step %q, on %v", q.Metadata.UID, q.Status.Phase, q.Status.Step, placed(q))
 	}
@@ -51,6 +52,12 @@ func (r *registry) commit(command control.Command) control.Result {
 	}
 	r.replicate()
 	return result
+}
+
+// committedBy returns how many commands were committed up to a time.
+func (r *registry) committedBy(t micros) int {
+	n, _ := slices.BinarySearch(r.times, t+1)
+	return n
 }
 
 // placed describes the placement of a queue.
@@ -133,10 +140,8 @@ func (r *registry) mutate(m control.Mutation) *control.Queue {
 // raiseVersion raises the cluster version to the highest one that the run allows now.
 func (r *registry) raiseVersion() {
 	to := control.MaxClusterVersion
-	if r.c.now < r.c.o.upgradeAt {
-		to = control.MaintenanceVersion - 1
-	} else if r.c.now < r.c.o.routedAt {
-		to = feature.RoutedDeadLetters - 1
+	if r.c.now < r.c.o.raiseAt {
+		to--
 	}
 	r.commit(control.Command{Raise: &control.Raise{To: to}})
 }
@@ -189,7 +194,7 @@ func (c *cluster) operate(g *group) {
 	}
 	nodes := c.shuffled()
 	switch {
-	case q.Spec.Durability == control.Written && !c.o.written: // the cluster version may allow only one replica
+	case q.Spec.Durability == control.Written && !c.o.written: // only the written run judges its replicas
 		nodes = nodes[:1]
 	case q.Spec.Replicas > 1 && c.chance(2):
 		c.stats.fault("leadership moved")

@@ -38,6 +38,7 @@ type replica struct {
 	registering map[string]bool
 	lastBody    raftstore.BodyRef // of the last file that was begun
 	mover       *mover            // nil unless it runs
+	revoked     string            // the subscription that is being ended for its permission, or ""
 	time        replicaTime
 }
 
@@ -148,13 +149,6 @@ func (r *replica) deliver(term *engine.LeaderTerm, e queue.Effect, nextNew *uint
 	return nil
 }
 
-// The optional methods that replica overrides must keep their signatures, or its group would not call them.
-var _ interface {
-	raftstore.Attacher
-	raftstore.Halter
-	raftstore.LossRecorder
-} = (*replica)(nil)
-
 // Apply implements raftstore.Machine.
 func (r *replica) Apply(t raftstore.Term, i raftstore.Index, items []raftstore.Item) {
 	items = r.n.rollbacks.changeState(r, r.n.o.bug.items(items))
@@ -168,12 +162,12 @@ func (r *replica) Apply(t raftstore.Term, i raftstore.Index, items []raftstore.I
 }
 
 // Snapshot implements raftstore.Machine.
-func (r *replica) Snapshot() raftstore.Source {
+func (r *replica) Snapshot() raftstore.BodySource {
 	if k := r.n.check; k.isLatest(r) && k.ledger(r.id).model.suspends() {
 		k.stats.rule(snapshotInSuspension)
 	}
 	if r.n.o.bug == "forgetRuns" && r.queue.CheckBacklog() != nil {
-		return withoutRuns{r.Machine.Snapshot().(raftstore.BodySource)}
+		return withoutRuns{r.Machine.Snapshot()}
 	}
 	return r.Machine.Snapshot()
 }
@@ -217,7 +211,7 @@ func (r *replica) Restore(s raftstore.Source) error {
 	return r.Machine.Restore(s)
 }
 
-// Halted implements raftstore.Halter. An operator restarts the process soon afterwards.
+// Halted implements raftstore.Machine. An operator restarts the process soon afterwards.
 func (r *replica) Halted(err error) {
 	n := r.n
 	n.note("%v halted: %v", r, err)

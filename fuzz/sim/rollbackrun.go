@@ -27,7 +27,7 @@ const (
 var rollbackCases = []rule{diskPutBack, logDiverged, replicaForgot, rollbackHealed, stateChangeSeen}
 
 func rollbackOptions(o *options) {
-	o.rollbacks, o.moves, o.raiseAt, o.upgradeAt = true, false, 0, 0
+	o.rollbacks, o.moves, o.raiseAt = true, false, 0
 	o.nodes = []int{3, 3, 3, 5}[o.seed%4]
 }
 

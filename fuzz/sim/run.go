@@ -109,8 +109,7 @@ func optionsOf(seed uint64) options {
 		transferBytes: []int64{8 << 20, 20 << 10}[seed/2%2], inboxMessages: []int{0, 0, 2}[seed/3%3],
 		faultTime: faultTime,
 		pace:      60 * millisecond, largePerMille: int(seed%4) * 8, fat: seed%5 == 4, heldEvery: 60, moves: seed%3 != 0,
-		raiseAt:   []micros{0, 0, 0, 0, 0, 6 * second, 11 * second}[seed%7],
-		upgradeAt: []micros{0, 0, 0, 5 * second}[seed%4],
+		raiseAt: []micros{0, 0, 0, 0, 0, 6 * second, 11 * second}[seed%7],
 	}
 }
 

@@ -13,11 +13,11 @@ func (m *message) schedule() {
 	}
 }
 
-// noteSchedule checks that a message is scheduled if it asks for that. It may not be if the cluster began at an earlier
-// version. A mover's message has a delay only if one was left.
+// noteSchedule checks that a message is scheduled if it asks for that.
+// A mover's message has a delay only if one was left.
 func (m *model) noteSchedule(c *appliedCommand, t *tracked) {
 	asks := t.m.headers.Get(schedule.Header) != "" && c.Delay != 0
-	if c.Scheduled != asks && (c.Scheduled || !m.beganOlder()) {
+	if c.Scheduled != asks {
 		m.k.fail("W2 g%d: %v asks for a schedule: %t; it has one: %t", m.g, t.m, asks, c.Scheduled)
 	}
 	if c.Scheduled {

@@ -1,10 +1,7 @@
 package main
 
 import (
-	"slices"
-
 	"weida/broker/queue"
-	"weida/internal/cluster/feature"
 	"weida/raftstore"
 	"weida/wal"
 )
@@ -30,8 +27,7 @@ type tickOrigin struct{ at, wallError micros }
 
 // leap is the most by which a new leader may have advanced the queue time beyond true time.
 type leap struct {
-	at, by  micros
-	assumed bool // the leader has told the queue of it
+	at, by micros
 }
 
 // span is a duration that a user has asked for. The zero value has always ended.
@@ -51,11 +47,8 @@ func (l *timeline) early(s span, now micros) micros {
 	return max(missing, 0)
 }
 
-// earlyUnassumed is early for a key's window and a queue's lifetime, which no leap that the queue knows of may shorten.
-func (l *timeline) earlyUnassumed(s span, now micros) micros {
-	unknown := timeline{leaps: slices.DeleteFunc(slices.Clone(l.leaps), func(x leap) bool { return x.assumed })}
-	return unknown.early(s, now)
-}
+// earlyUnassumed is early for a key's window and a queue's lifetime, which no leap may shorten.
+func earlyUnassumed(s span, now micros) micros { return new(timeline).early(s, now) }
 
 // drainBegins notes the request to delete a queue.
 func (k *checker) drainBegins(g *group) {
@@ -89,15 +82,8 @@ type watchedGroup struct {
 	r *replica
 }
 
-// Attach implements raftstore.Attacher.
+// Attach implements raftstore.Machine.
 func (r *replica) Attach(g raftstore.Group) { r.Machine.Attach(watchedGroup{g, r}) }
-
-// ReleaseRun passes on that optional method.
-func (g watchedGroup) ReleaseRun(first raftstore.BodyRef, n uint64) {
-	g.Group.(interface {
-		ReleaseRun(raftstore.BodyRef, uint64)
-	}).ReleaseRun(first, n)
-}
 
 // Propose implements raftstore.Group.
 func (g watchedGroup) Propose(b *raftstore.Batch) error {
@@ -105,7 +91,9 @@ func (g watchedGroup) Propose(b *raftstore.Batch) error {
 	times := make([]micros, len(b.Items))
 	for i := range b.Items {
 		times[i] = n.now
-		if c, err := queue.Decode(b.Items[i].Command); err == nil && c.Kind == queue.Tick {
+		c, err := queue.Decode(b.Items[i].Command)
+		n.check.checkRevoked(r, &c)
+		if err == nil && c.Kind == queue.Tick {
 			n.check.ledger(r.id).ticks[tickID{c.Time, c.Wall}] = tickOrigin{n.now, n.excusedError(n.clocks.Latest())}
 		}
 	}
@@ -118,15 +106,6 @@ func (g watchedGroup) Propose(b *raftstore.Batch) error {
 		r.time.proposals[b.Tag], r.written[b.Tag] = times, written
 	}
 	return err
-}
-
-// NewBody implements raftstore.Group.
-func (g watchedGroup) NewBody(n int64) (raftstore.BodyWriter, error) {
-	body, err := g.Group.NewBody(n)
-	if err == nil {
-		g.r.lastBody = body.Ref()
-	}
-	return body, err
 }
 
 // Appended implements raftstore.Machine.
@@ -207,6 +186,6 @@ func (k *checker) tookOver(r *replica) {
 	r.time.missed = false
 	if by := min(r.time.mayLeap, fromWall); by > 0 {
 		k.note("%v may be early by %v", r, by.duration())
-		l.leaps = append(l.leaps, leap{k.now, by, r.n.controller.state.ClusterVersion() >= feature.AssumedTime})
+		l.leaps = append(l.leaps, leap{k.now, by})
 	}
 }

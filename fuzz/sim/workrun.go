@@ -11,7 +11,6 @@ import (
 	"weida/broker/engine"
 	"weida/broker/queue"
 	"weida/broker/wire"
-	"weida/internal/cluster/feature"
 )
 
 // resendingID is the producer id whose program sends its messages again after it has lost the id.
@@ -33,7 +32,7 @@ func busyWorkOptions(o *options) {
 }
 
 // addWorkQueues creates a queue and its dead-letter queue, and mostly a third queue: a second source, the dead-letter
-// queue of the dead-letter queue, or a queue without one. Policies come with the cluster version.
+// queue of the dead-letter queue, or a queue without one.
 func (c *cluster) addWorkQueues() {
 	size := pick(c.loop, []int{1, 3, 3, 3, len(c.nodes)})
 	add := func(size int, limit uint64) *group {
@@ -117,16 +116,10 @@ func (l *loop) drawDuration(zeroOneIn int, most micros) control.Duration {
 	return control.Duration(l.between(most/10, most).duration())
 }
 
-// changePolicy gives a queue a new policy, once the cluster version allows one.
+// changePolicy gives a queue a new policy.
 func (c *cluster) changePolicy(g *group) {
 	if c.o.due && g.bound != nil {
 		c.bindForDue(g)
-		return
-	}
-	needsMore := c.o.cycles && !g.startsCycle || g.bound != nil // it closes a cycle, or has an exchange
-	v := c.registry.state.ClusterVersion()
-	if v < control.DeliveryVersion || needsMore && v < control.MaintenanceVersion {
-		c.after(300*millisecond, func() { c.changePolicy(g) })
 		return
 	}
 	p := control.DeliveryPolicy{
@@ -135,7 +128,7 @@ func (c *cluster) changePolicy(g *group) {
 	}
 	p.Backoff.Initial = c.drawDuration(4, 300*millisecond)
 	p.Backoff.Max = p.Backoff.Initial * pick(c.loop, []control.Duration{1, 3, 8})
-	if v >= feature.DelayedRetries && p.Backoff.Initial != 0 && c.o.seed%3 == 1 {
+	if p.Backoff.Initial != 0 && c.o.seed%3 == 1 {
 		p.FailedRetryDelay = p.Backoff.Initial
 		p.MaxRetryDelay = p.Backoff.Max
 		p.Backoff = control.Backoff{}
@@ -148,20 +141,20 @@ func (c *cluster) changePolicy(g *group) {
 	} else if g.bound != nil {
 		c.fanOut(g, &p)
 	} else if c.hasGroups() {
-		if v >= feature.MessageGroups && !p.SingleActiveConsumer && len(c.sourcesOf(g)) == 0 {
+		if !p.SingleActiveConsumer && len(c.sourcesOf(g)) == 0 {
 			p.GroupConcurrency = pick(c.loop, []uint64{1, 1, 2})
 			if c.o.bug == "wideGroup" { // it changes only this concurrency
 				p.GroupConcurrency = 2
 			}
 		}
-	} else if v >= feature.MaxLength && (p.MaxAttempts == 2 || p.MaxAttempts == 3 && c.o.seed%4 == 0) {
+	} else if p.MaxAttempts == 2 || p.MaxAttempts == 3 && c.o.seed%4 == 0 {
 		p.MaxLength = 3
-		if v >= feature.ZeroLimits && c.o.seed%8 == 2 { // odd seeds have groups
+		if c.o.seed%8 == 2 { // odd seeds have groups
 			p.MaxLength, p.MaxLengthZero = 0, true
 		}
-	} else if v >= feature.RejectPublish && p.MaxAttempts == 1 && len(c.sourcesOf(g)) == 0 {
+	} else if p.MaxAttempts == 1 && len(c.sourcesOf(g)) == 0 {
 		p.MaxLength, p.RejectPublish = 1, true
-	} else if v >= feature.ZeroLimits && p.MaxAttempts == 5 && len(c.sourcesOf(g)) == 0 {
+	} else if p.MaxAttempts == 5 && len(c.sourcesOf(g)) == 0 {
 		p.TTL, p.TTLZero = 0, true
 	}
 	c.registry.change(g, func(s *control.QueueSpec) { s.Delivery = p })
@@ -226,7 +219,7 @@ type endFunc func(context.Context, engine.Use, engine.Ending, engine.AskFunc) (b
 
 // retire is an endFunc with which a producer id's owner retires it.
 func (t *task) retire(ctx context.Context, u engine.Use, _ engine.Ending, ask engine.AskFunc) (bool, *wire.Error) {
-	if err := cmp.Or(t.r.queue.CheckDelivery("a tombstone"), engine.CheckEndProducer(u.ID)); err != nil {
+	if err := engine.CheckEndProducer(u.ID); err != nil {
 		return false, err
 	}
 	e, err := ask(ctx, t.r.queue.Retire(t.term, u.ID, u.Identity))
@@ -250,7 +243,7 @@ func (c *cluster) endOne(t *task, list []engine.Use, end endFunc) {
 
 // redrive asks the mover of a queue's leader for a redrive.
 func (c *cluster) redrive(g *group, request engine.RedriveRequest) {
-	if r := c.leader(g); r != nil && r.queue.CheckDelivery("a redrive") == nil {
+	if r := c.leader(g); r != nil {
 		if r.startMover(); r.mover != nil {
 			r.mover.redrives = append(r.mover.redrives, request)
 			r.n.wake()

@@ -23,7 +23,7 @@ func writtenOptions(o *options) {
 	if o.fat = o.seed%11 == 4; o.seed%5 == 0 {
 		workOptions(o)
 	}
-	o.written, o.raiseAt, o.proveEvery = true, 0, 4
+	o.written, o.proveEvery = true, 4
 	o.pace /= 2
 	o.snapshotBytes <<= 2 * (o.seed / 2 % 2) // a snapshot flushes the log
 	o.cuts = []powerCuts{anyCuts, minorityCuts, anyCuts, anyCuts, minorityCuts, anyCuts, noCuts}[o.seed%7]
@@ -38,7 +38,7 @@ var writtenFaults = []func(*cluster){
 
 // addWrittenQueues creates a queue of three or five replicas whose durability is written, and sometimes a second one.
 func (c *cluster) addWrittenQueues() {
-	if c.registry.raiseVersion(); c.o.work {
+	if c.o.work {
 		c.addWorkQueues()
 		return
 	}

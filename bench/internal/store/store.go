@@ -64,6 +64,7 @@ func (w *waker) Wake() {
 
 // counter is a minimal state machine that counts messages and never releases their bodies.
 type counter struct {
+	raftstore.BaseMachine
 	applied atomic.Int64
 	flushed atomic.Uint64
 	last    atomic.Uint64 // index of the last entry appended
@@ -89,16 +90,15 @@ func (c *counter) Moved(m raftstore.Marks) {
 
 func (c *counter) Role(raftstore.Role, raftstore.Term, raftstore.Leader) {}
 
-func (c *counter) Snapshot() raftstore.Source { return emptySnapshot{} }
+func (c *counter) Snapshot() raftstore.BodySource { return raftstore.PlainSnapshot(nil) }
 
 func (c *counter) Restore(s raftstore.Source) error {
 	_, err := s.WriteTo(io.Discard)
 	return err
 }
 
-type emptySnapshot struct{}
-
-func (emptySnapshot) WriteTo(io.Writer) (int64, error) { return 0, nil }
+// neverBytes keeps the groups from taking snapshots, which would list none of their bodies.
+const neverBytes = 1 << 60
 
 // hostedGroups is a store with a running host and groups 1 to n.
 type hostedGroups struct {
@@ -116,7 +116,8 @@ func openHost(dir string, n int, create bool) (*hostedGroups, error) {
 		return nil, err
 	}
 	nd := &hostedGroups{
-		runningStore: r, host: raftstore.NewHost(raftstore.HostOptions{Store: r.Store}), waker: NewWaker(),
+		runningStore: r, host: raftstore.NewHost(raftstore.HostOptions{Store: r.Store, SnapshotBytes: neverBytes}),
+		waker:  NewWaker(),
 		groups: make([]raftstore.Group, n), counters: make([]*counter, n),
 	}
 	nd.host.Start()

@@ -13,7 +13,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"slices"
 	"sync"
@@ -35,6 +34,8 @@ var genesis = []byte{0}
 
 // Registry is the control group's state machine on this node.
 type Registry struct {
+	raftstore.BaseMachine // the control log has no bodies and no written entries
+
 	log            *slog.Logger
 	group          raftstore.Group
 	wakeup         chan struct{} // capacity 1; the reconciler may have work
@@ -114,14 +115,9 @@ func (r *Registry) Reset() {
 	r.leadership, r.observed, r.borrowed = Leadership{}, 0, nil
 }
 
-var _ interface {
-	raftstore.Machine
-	raftstore.Holder
-	raftstore.Attacher
-	raftstore.Halter
-} = (*Registry)(nil)
+var _ raftstore.Machine = (*Registry)(nil)
 
-// Attach implements raftstore.Attacher.
+// Attach implements raftstore.Machine.
 func (r *Registry) Attach(g raftstore.Group) { r.group = g }
 
 // Apply implements raftstore.Machine.
@@ -205,7 +201,7 @@ func (r *Registry) Role(role raftstore.Role, t raftstore.Term, l raftstore.Leade
 	r.signal()
 }
 
-// Halted implements raftstore.Halter.
+// Halted implements raftstore.Machine.
 func (r *Registry) Halted(err error) {
 	stale := true
 	switch {
@@ -236,22 +232,11 @@ func (r *Registry) Stale() <-chan struct{} {
 	return r.stale
 }
 
-// Bodies implements raftstore.Holder. The control log has no bodies.
-func (r *Registry) Bodies(func(raftstore.BodyRef) bool) {}
-
-// snapshot is the encoded state. It is small, so it is encoded at once.
-type snapshot []byte
-
-func (s snapshot) WriteTo(w io.Writer) (int64, error) {
-	n, err := w.Write(s)
-	return int64(n), err
-}
-
-// Snapshot implements raftstore.Machine.
-func (r *Registry) Snapshot() raftstore.Source {
+// Snapshot implements raftstore.Machine. The state is small, so it is encoded at once.
+func (r *Registry) Snapshot() raftstore.BodySource {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return snapshot(r.state.Snapshot())
+	return raftstore.PlainSnapshot(r.state.Snapshot())
 }
 
 // Restore implements raftstore.Machine.

@@ -347,10 +347,7 @@ func (c *consumer) Event(e queue.Effect) (waiting int) {
 	return waiting
 }
 
-// Withdrawing is called by the engine.
-func (c *consumer) Withdrawing() bool { return c.withdrawing.Load() }
-
-// HoldEvents is called by the engine. No event is written while hold is set.
+// HoldEvents implements engine.ConsumerStream. No event is written while hold is set.
 func (c *consumer) HoldEvents(hold bool) {
 	c.held.Store(hold)
 	if !hold {
@@ -358,10 +355,10 @@ func (c *consumer) HoldEvents(hold bool) {
 	}
 }
 
-// Revoked is called by the engine.
+// Revoked implements engine.ConsumerStream.
 func (c *consumer) Revoked() bool { return c.session.denial() != nil }
 
-// From is called by the engine.
+// From implements engine.ConsumerStream.
 func (c *consumer) From() string { return c.session.from }
 
 // ready counts the queue's ready messages.
@@ -370,7 +367,7 @@ func (c *consumer) ready() (n uint64) {
 	return n
 }
 
-// PolicyChanged is called by the engine. A handler that runs needs to know of a new ack timeout.
+// PolicyChanged implements engine.ConsumerStream. A handler that runs needs to know of a new ack timeout.
 func (c *consumer) PolicyChanged() {
 	if c.withdraws {
 		c.Event(queue.Effect{})

@@ -170,7 +170,7 @@ func (c *consumer) eventFrame(ctx context.Context, stream io.Writer, buf []byte,
 		}
 		return wire.Append(buf, &wire.Drained{Ready: e.Count}), nil
 	case queue.SubscriptionsFull:
-		c.fail(&wire.Error{Code: wire.TooManySubs, Detail: fmt.Sprintf("The limit is %d", c.queue.SubscriptionsMax())})
+		c.fail(&wire.Error{Code: wire.TooManySubs, Detail: fmt.Sprintf("The limit is %d", queue.RaisedSubscriptionsMax)})
 		return buf, nil
 	case queue.Excluded:
 		c.fail(&wire.Error{Code: wire.InExclusiveUse})

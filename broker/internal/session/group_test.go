@@ -24,6 +24,8 @@ import (
 // scriptedGroup is a raftstore.Group that the test drives, with a queue and a server on top. Entries are appended,
 // committed, applied and flushed when the test says so.
 type scriptedGroup struct {
+	raftstore.Group // nil; no test needs its other methods
+
 	t      testingT
 	server *Server
 	queues fakeQueues
@@ -102,7 +104,9 @@ func (d *scriptedGroup) Propose(b *raftstore.Batch) error {
 	return nil
 }
 
-func (d *scriptedGroup) NewBody(int64) (raftstore.BodyWriter, error) { return nil, raftstore.ErrFull }
+func (d *scriptedGroup) NewKeptBody(int64, *raftstore.KeptBody) (raftstore.BodyWriter, error) {
+	return nil, raftstore.ErrFull
+}
 
 func (d *scriptedGroup) OpenBody(segment.Commit) (raftstore.BodyReader, error) {
 	if endRounds := d.stopsAtRead.Load(); endRounds != nil {
@@ -118,9 +122,16 @@ type emptyBody struct{ raftstore.BodyReader }
 
 func (emptyBody) Length() int64 { return 0 }
 
+func (emptyBody) Bytes() []byte { return []byte{} }
+
 func (emptyBody) Close() error { return nil }
 
-func (d *scriptedGroup) Release(raftstore.BodyRef) {}
+func (d *scriptedGroup) ReleaseRun(raftstore.BodyRef, uint64) {}
+
+func (d *scriptedGroup) Confirm(done func(error)) error {
+	done(nil)
+	return nil
+}
 
 func (d *scriptedGroup) Reconfigure(raftstore.Change) error { return nil }
 

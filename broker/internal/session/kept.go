@@ -74,11 +74,8 @@ func (r *relay) beginCopy(m *wire.Publish) (keptNote, io.WriteCloser) {
 	if refused != nil || m.Length > keptBodyMax || m.Codec == wire.NoCodec && q.Codec() != wire.NoCodec {
 		return keptNote{}, nil
 	}
-	keeper, ok := q.Group().(raftstore.BodyKeeper)
-	if !ok {
-		return keptNote{}, nil
-	}
-	return keeper.KeepBody(engine.StoredLength(m), min(r.server.o.Memory.Part(memory.KeptBodiesDivisor), keptBytesMax))
+	limit := min(r.server.o.Memory.Part(memory.KeptBodiesDivisor), keptBytesMax)
+	return q.Group().KeepBody(engine.StoredLength(m), limit)
 }
 
 // skipWriter leaves out the first bytes.

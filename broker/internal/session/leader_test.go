@@ -270,7 +270,8 @@ func TestReattachGrace(t *testing.T) {
 				t.Fatalf("a follower proposed %+v", list)
 			}
 			d.leads(6)
-			list := d.commands()
+			isTick := func(c queue.Command) bool { return c.Kind == queue.Tick }
+			list := slices.DeleteFunc(d.commands(), isTick)
 			if len(list) != 1 || list[0].Kind != queue.Unsubscribe || list[0].Subscription != "~46" {
 				t.Fatalf("proposed at first: %+v", list)
 			}
@@ -287,7 +288,7 @@ func TestReattachGrace(t *testing.T) {
 			}
 			time.Sleep(2 * time.Millisecond)
 			synctest.Wait()
-			if list := d.commands(); len(list) != 1 || list[0].Kind != queue.DetachBelow {
+			if list := slices.DeleteFunc(d.commands(), isTick); len(list) != 1 || list[0].Kind != queue.DetachBelow {
 				t.Fatalf("proposed after the grace: %+v", list)
 			}
 			d.append()

@@ -34,10 +34,6 @@ func (s *session) openLeasing(ctx context.Context, w io.Writer, name string, wit
 	*engine.Queue, *engine.LeaderTerm,
 ) {
 	q, term, refused := s.server.locator.findBacklog(ctx, name)
-	if refused == nil {
-		s.awaitVersion(s.work(), wire.DeliveryVersion)
-		refused = q.CheckDelivery("leases")
-	}
 	if refused != nil {
 		s.refuse(w, refused)
 		return nil, nil

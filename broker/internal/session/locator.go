@@ -236,7 +236,7 @@ func (loc *locator) ask(ctx context.Context, q *engine.Queue, c queue.Command) (
 // for a flush, or for the proposals that are not committed yet.
 func (loc *locator) readIndex(ctx context.Context, q *engine.Queue) *wire.Error {
 	result := make(chan error, 1)
-	err := q.Group().(raftstore.Confirmer).Confirm(func(err error) { result <- err })
+	err := q.Group().Confirm(func(err error) { result <- err })
 	if err == nil {
 		select {
 		case err = <-result:

@@ -64,8 +64,8 @@ func newMediumBuffer(n int64) (buf []byte, free func()) {
 
 // inlineBytes returns the whole of an inline body, without a copy if the reader allows that.
 func inlineBytes(body raftstore.BodyReader) ([]byte, error) {
-	if whole, ok := body.(interface{ Bytes() []byte }); ok {
-		return whole.Bytes(), nil
+	if whole := body.Bytes(); whole != nil {
+		return whole, nil
 	}
 	b := make([]byte, body.Length())
 	_, err := io.ReadFull(body, b)

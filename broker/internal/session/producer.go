@@ -131,10 +131,10 @@ func (p *producer) stopReading(why wire.Code) {
 	limitWrites(p.stream)
 }
 
-// ProducerMoved is an optional method of engine.ProducerStream.
+// ProducerMoved implements engine.ProducerStream.
 func (p *producer) ProducerMoved() { p.stopReading(wire.LeaderChanged) }
 
-// ProducerFenced is an optional method of engine.ProducerStream. A client whose writes fail stops waiting for answers
+// ProducerFenced implements engine.ProducerStream. A client whose writes fail stops waiting for answers
 // soon, and reconnects. It has to learn that it is fenced, so the stream stays intact until the last answer.
 func (p *producer) ProducerFenced() {
 	p.stopBodies()
@@ -426,7 +426,6 @@ func (p *producer) register(ctx context.Context, open wire.OpenProducer, opened 
 	s := p.session
 	claim := engine.Claim{
 		ID: open.Producer, Client: s.owner, Instance: open.Instance, Resume: open.Resume,
-		ClusterVersion: s.server.o.ClusterVersion(),
 	}
 	opened.Low, opened.Next, err = p.engine.Register(ctx, claim,
 		func(ctx context.Context, c queue.Command) (queue.Effect, *wire.Error) {
@@ -506,9 +505,9 @@ func (p *producer) Evidence(f wire.EvidenceFrame, bytes int64) {
 	p.out.evidence(f)
 }
 
-var _ engine.RepeatStream = (*producer)(nil)
+var _ engine.ProducerStream = (*producer)(nil)
 
-// Repeat implements engine.RepeatStream.
+// Repeat implements engine.ProducerStream.
 func (p *producer) Repeat(m engine.Message) { p.out.add(&wire.Repeat{Seq: m.Seq}) }
 
 // Refused implements engine.ProducerStream.

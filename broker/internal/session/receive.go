@@ -70,7 +70,7 @@ func (p *producer) memoryFor(n int64, memory *reservation) (buf []byte, free fun
 	switch {
 	case n <= segment.InlineMax: // this node has compressed it
 		buf = make([]byte, n)
-	case segment.IsMedium(n) && p.session.server.o.ClusterVersion() >= engine.MediumVersion:
+	case segment.IsMedium(n):
 		if _, size := mediumClass(n); memory.add(size) {
 			return newMediumBuffer(n)
 		}

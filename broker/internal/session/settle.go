@@ -348,7 +348,7 @@ func (c *consumer) Settled(f wire.Settled) {
 	c.out.flush()
 }
 
-// Extended implements engine.ExtendingStream.
+// Extended implements engine.ConsumerStream.
 func (c *consumer) Extended(f wire.Settled) {
 	c.out.add((*wire.Extended)(&f))
 	c.mu.Lock()

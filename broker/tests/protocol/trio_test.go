@@ -289,6 +289,8 @@ func (c *memTransport) Payload(to raftstore.NodeID, _ int, frames []raftstore.Fr
 	c.send(to, func(h *raftstore.Host) { h.ReceivePayload(c.own, frames) })
 }
 
+func (*memTransport) PayloadBacklog(raftstore.NodeID, int) int { return 0 }
+
 func (c *memTransport) Stream(_ context.Context, to raftstore.NodeID, head []byte) (raftstore.Stream, error) {
 	h := c.all.host(to)
 	if h == nil || c.all.host(c.own) == nil {

@@ -48,6 +48,9 @@ type Transport interface {
 	// Payload sends inline bodies, requests for bodies and their responses on the payload connection, in order per
 	// shard. A frame has at most PayloadFrameMax bytes of data, or MediumFrameMax if it carries a medium body.
 	Payload(to NodeID, shard int, frames []Frame)
+	// PayloadBacklog returns the bytes that Payload has queued and not yet sent. With it, a host keeps the frames that
+	// wait for one node and shard below 4 MiB. It is called on shards and must not block.
+	PayloadBacklog(to NodeID, shard int) int
 	// Stream opens a stream on the payload connection for a large body or a snapshot. The peer's ReceiveStream gets head
 	// and then the bytes written. Stream may block until ctx ends and is never called on a shard.
 	Stream(ctx context.Context, to NodeID, head []byte) (Stream, error)

@@ -5,9 +5,9 @@ import (
 	"encoding/hex"
 	"errors"
 	"reflect"
-	"strings"
 	"testing"
 
+	"weida/raftstore/internal/fixture"
 	"weida/segment"
 	"weida/wal"
 )
@@ -38,9 +38,9 @@ func TestHistoryFrame(t *testing.T) {
 
 func TestSnapshotWithTerms(t *testing.T) {
 	h := sampleHead()
-	without := encodeSnapshot(t, h, strings.NewReader("x"))
+	without := encodeSnapshot(t, h, fixture.Snapshot{State: []byte("x")})
 	h.Terms = sampleTerms
-	b := encodeSnapshot(t, h, strings.NewReader("x"))
+	b := encodeSnapshot(t, h, fixture.Snapshot{State: []byte("x")})
 	if without[len(SnapshotMagic)] != 1 || b[len(SnapshotMagic)] != 2 {
 		t.Error("only a snapshot with terms may have version 2")
 	}

@@ -75,14 +75,15 @@ type BodyRun struct {
 	Large segment.Commit // zero for inline bodies
 }
 
-// bodyLister is a state machine's snapshot that holds bodies; see raftstore.bodyLister.
-type bodyLister interface {
+// BodySource is a state machine's snapshot; see raftstore.BodySource.
+type BodySource interface {
+	io.WriterTo
 	Bodies(yield func(first segment.BodyRef, n uint64) bool)
 	LargeBodies(yield func(segment.Commit) bool)
 }
 
 // WriteSnapshot writes the head, the bodies that src lists, and the bytes of src. src is nil exactly if h.Empty is set.
-func WriteSnapshot(w io.Writer, h *SnapshotHead, src io.WriterTo) (int64, error) {
+func WriteSnapshot(w io.Writer, h *SnapshotHead, src BodySource) (int64, error) {
 	if h.Empty != (src == nil) {
 		panic("bug: raftstore: snapshot head and source disagree about Empty")
 	}
@@ -138,9 +139,8 @@ func (s *ConfState) Lists() [4]*[]base.ReplicaID {
 }
 
 // writeRuns writes the bodies that src lists, inline ones first, and the end marker.
-func writeRuns(b *bufio.Writer, src io.WriterTo) (err error) {
-	holder, ok := src.(bodyLister)
-	if !ok {
+func writeRuns(b *bufio.Writer, src BodySource) (err error) {
+	if src == nil {
 		return b.WriteByte(runEnd)
 	}
 	var buf []byte
@@ -152,13 +152,13 @@ func writeRuns(b *bufio.Writer, src io.WriterTo) (err error) {
 		_, err = b.Write(buf)
 		return err == nil
 	}
-	holder.Bodies(func(first segment.BodyRef, n uint64) bool {
+	src.Bodies(func(first segment.BodyRef, n uint64) bool {
 		return n == 0 || put(runInline, uint64(first.Term), first.Seq, n)
 	})
 	if err != nil {
 		return err
 	}
-	holder.LargeBodies(func(c segment.Commit) bool {
+	src.LargeBodies(func(c segment.Commit) bool {
 		if !put(runLarge, uint64(c.Ref.Term), c.Ref.Seq, uint64(c.Length)) {
 			return false
 		}

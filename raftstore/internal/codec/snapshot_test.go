@@ -6,7 +6,6 @@ import (
 	"errors"
 	"io"
 	"reflect"
-	"strings"
 	"testing"
 
 	"weida/raftstore/internal/base"
@@ -38,7 +37,7 @@ func sampleHolder() fixture.Snapshot {
 	}
 }
 
-func encodeSnapshot(t testing.TB, h SnapshotHead, src io.WriterTo) []byte {
+func encodeSnapshot(t testing.TB, h SnapshotHead, src BodySource) []byte {
 	t.Helper()
 	var b bytes.Buffer
 	n, err := WriteSnapshot(&b, &h, src)
@@ -84,7 +83,7 @@ func TestSnapshotFile(t *testing.T) {
 	if err != nil || !f.Head.Empty {
 		t.Fatalf("%+v %v", f, err)
 	}
-	f, err = ReadSnapshot(bytes.NewReader(encodeSnapshot(t, head, strings.NewReader("no bodies"))))
+	f, err = ReadSnapshot(bytes.NewReader(encodeSnapshot(t, head, fixture.Snapshot{State: []byte("no bodies")})))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -109,7 +108,7 @@ func TestSnapshotFileStrict(t *testing.T) {
 	} {
 		h := sampleHead()
 		change(&h)
-		if err := readAll(encodeSnapshot(t, h, strings.NewReader("x"))); !errors.Is(err, ErrSnapshot) {
+		if err := readAll(encodeSnapshot(t, h, fixture.Snapshot{State: []byte("x")})); !errors.Is(err, ErrSnapshot) {
 			t.Fatalf("%+v: %v", h, err)
 		}
 	}

@@ -33,6 +33,7 @@ type streamNet struct {
 }
 
 func (n *streamNet) Raft(base.NodeID, int, []base.Frame) {}
+func (n *streamNet) PayloadBacklog(base.NodeID, int) int { return 0 }
 func (n *streamNet) Beat(base.NodeID, []byte)            {}
 
 func (n *streamNet) Payload(to base.NodeID, _ int, frames []base.Frame) {
