@@ -8,6 +8,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/endpoint"
 	"weida/broker/engine"
+	"weida/broker/engine/mover"
 	"weida/broker/internal/channel"
 	"weida/broker/internal/cluster"
 	"weida/broker/internal/exchange"
@@ -87,7 +88,7 @@ func policyLimits() []LimitRow {
 		},
 		{
 			"messages in one move to another queue; their bodies in flight",
-			fmt.Sprintf("%d; %s, or one message", queue.MoveMax, size(engine.MoveBytesMax)), "the others follow",
+			fmt.Sprintf("%d; %s, or one message", queue.MoveMax, size(mover.BytesMax)), "the others follow",
 		},
 	}
 }

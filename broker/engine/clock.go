@@ -40,10 +40,10 @@ func (r reading) advanced(now time.Time) uint64 {
 }
 
 // when returns the moment at which the queue time reaches t.
-func (r reading) when(t uint64) time.Time { return r.at.Add(duration(t - min(t, r.time))) }
+func (r reading) when(t uint64) time.Time { return r.at.Add(Duration(t - min(t, r.time))) }
 
-// duration converts milliseconds. It returns about 35 years for anything longer.
-func duration(ms uint64) time.Duration { return time.Duration(min(ms, 1<<40)) * time.Millisecond }
+// Duration converts milliseconds. It returns about 35 years for anything longer.
+func Duration(ms uint64) time.Duration { return time.Duration(min(ms, 1<<40)) * time.Millisecond }
 
 // queueClock is one replica's clock of queue time. The leader writes its readings into Ticks. [Queue.Time] states what
 // the clock guarantees.
@@ -354,7 +354,7 @@ func (c *queueClock) addMissedLocked() {
 	if awaits {
 		age = 0
 	}
-	c.now, c.fromWall = reading{c.last.time + age, c.missed.appliedAt}, duration(age)
+	c.now, c.fromWall = reading{c.last.time + age, c.missed.appliedAt}, Duration(age)
 	if c.assumed = 0; age > 0 {
 		c.assumed = c.now.time
 	}

@@ -16,13 +16,13 @@ import (
 func (q *Queue) Offer() wire.Evidence {
 	spec := q.spec.Load()
 	if q.Replicated() && spec.Replicas > 1 {
-		return wire.Replicated(uint32(min(spec.Replicas, raftstore.MaxVoters)), persistence(spec))
+		return wire.Replicated(uint32(min(spec.Replicas, raftstore.MaxVoters)), PersistenceOf(spec))
 	}
-	return wire.Stored(persistence(spec))
+	return wire.Stored(PersistenceOf(spec))
 }
 
-// persistence returns the level at which a queue with this spec counts a replica.
-func persistence(spec *control.QueueSpec) wire.Persistence {
+// PersistenceOf returns the level at which a queue with this spec counts a replica.
+func PersistenceOf(spec *control.QueueSpec) wire.Persistence {
 	if spec.Durability == control.Written {
 		return wire.Written
 	}

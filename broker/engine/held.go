@@ -20,7 +20,7 @@ type Held struct {
 // Held yields the open deliveries from offset first to last, one subscription after the other.
 func (q *Queue) Held(first, last uint64) iter.Seq[Held] {
 	return func(yield func(Held) bool) {
-		v, now := q.view(), q.Time()
+		v, now := q.View(), q.Time()
 		for open := range v.Held(first, last) {
 			if !yield(q.describeHeld(open, now)) {
 				return

@@ -69,7 +69,7 @@ func (q *Queue) UntilUnused() (wait time.Duration, ok bool) {
 	if !ok || ended {
 		return 0, ok
 	}
-	wait = duration(at - min(at, q.Time()))
+	wait = Duration(at - min(at, q.Time()))
 	if !q.Ready() {
 		return max(wait, firstUseGrace), true
 	}
@@ -112,7 +112,7 @@ func (q *Queue) untilLastDeadLetter(begin bool) (wait time.Duration) {
 			e.lastExpiry = now + min(s.Policy().Expires, millis(lastDeadLettersWait))
 		}
 		if next, ok := s.NextDeadLetter(); ok && !s.Ended() && e.deadline == deadline && next <= e.lastExpiry {
-			wait = duration(max(next, now+1) - now)
+			wait = Duration(max(next, now+1) - now)
 		}
 	})
 	return wait

@@ -219,3 +219,17 @@ func TestClosedProducerReleasesItsID(t *testing.T) {
 		t.Errorf("the id is still held; %d records", len(table.byID))
 	}
 }
+
+// The mover lets the target forget the sequences that an EndMove has removed, so no power cut may undo one.
+func TestEndOfAMoveIsFlushedInAWrittenQueue(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	n := w.owner(noPolicy)
+	n.q.SetSpec(control.QueueSpec{Durability: control.Written}, false)
+	for kind, written := range map[queue.Kind]bool{queue.EndMove: false, queue.AbortMove: true} {
+		check(t, n.q.Propose(queue.Command{Kind: kind, Seq: 1}, func(queue.Effect, *wire.Error) {}))
+		if got := n.group.inbox[len(n.group.inbox)-1].Written; got != written {
+			t.Errorf("command %d may be acknowledged before its flush: %v", kind, got)
+		}
+	}
+}

@@ -30,9 +30,3 @@ func (c *Consumer) Sync() { c.q.syncedTag.Store(c.q.proposer.tags.Load()) }
 
 // creditUnderWay reports whether credit from before a Consumer.Sync may still shorten the queue.
 func (q *Queue) creditUnderWay() bool { return q.appliedTag.Load() < q.syncedTag.Load() }
-
-// exceedsLength reports whether a queue with a policy refuses a mover's payload of n bytes even when it is empty.
-func exceedsLength(p *control.DeliveryPolicy, n uint64) bool {
-	refuses := p.RejectPublish || p.RejectPublishDLX && !p.KeepsDeadLetters()
-	return refuses && (p.MaxLengthBytes != 0 || p.MaxLengthBytesZero) && n > p.MaxLengthBytes
-}

@@ -156,6 +156,9 @@ func MessageOf(e queue.Effect) queue.Message {
 	}
 }
 
+// PayloadLength returns the length of the original payload of a message.
+func PayloadLength(m *queue.Message) uint64 { return m.Length - uint64(m.HeaderBytes) }
+
 // PayloadDigest returns the digest of the original payload of a message whose Large is not nil.
 func PayloadDigest(m queue.Message) segment.Digest {
 	if m.HeaderBytes == 0 && m.Codec == 0 {
@@ -169,7 +172,7 @@ func (q *Queue) OpenMessage(m queue.Message) (headers []byte, payload raftstore.
 	if headers, payload, err = q.OpenStored(m); err != nil || m.Codec == 0 {
 		return headers, payload, err
 	}
-	n := int64(payloadLength(&m))
+	n := int64(PayloadLength(&m))
 	return headers, &originalPayload{compression.NewReader(payload, wire.Codec(m.Codec), n), payload, n}, nil
 }
 

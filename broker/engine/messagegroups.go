@@ -70,7 +70,7 @@ type MessageGroup struct {
 
 // MessageGroups returns the chosen message groups, and the number of all. It reads one message of each for its name.
 func (q *Queue) MessageGroups(choice queue.GroupSelection) (list []MessageGroup, total int) {
-	groups, total := q.view().MessageGroups(choice)
+	groups, total := q.View().MessageGroups(choice)
 	now := q.Time()
 	for i := range groups {
 		g := MessageGroup{MessageGroup: groups[i]}

@@ -9,7 +9,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"weida/broker/internal/amqp/properties"
 	"weida/broker/queue"
 	"weida/broker/wire"
 	"weida/internal/host/wait"
@@ -300,8 +299,7 @@ func (p *Producer) describe(c *queue.Command, f *wire.Publish) {
 		}
 	}
 	p.describeSchedule(c, f)
-	// The protocol has no time to live of 0, so the AMQP listener asks for 1 ms.
-	c.Immediate = f.TTL == 1 && !c.Scheduled && properties.ExpiresAtOnce(f.Headers)
+	c.Immediate = f.TTL == 1 && !c.Scheduled && p.q.o.ExpiresAtOnce != nil && p.q.o.ExpiresAtOnce(f.Headers)
 	if name := wire.GroupOf(f.Headers); len(name) > 0 {
 		c.Group = GroupHash(name)
 	}

@@ -59,6 +59,9 @@ type Options struct {
 	Unused func(*Queue)
 	// Lost, unless it is nil, is called on the shard when this node learns of a data-loss event. It must not block.
 	Lost func()
+	// ExpiresAtOnce, unless it is nil, reports whether encoded headers say that a time to live of 1 ms stands for 0. The
+	// protocol cannot express 0.
+	ExpiresAtOnce func(headers []byte) bool
 }
 
 // Queue is one queue on this node. Its methods may be called from any goroutine.
@@ -81,7 +84,7 @@ type Queue struct {
 
 	clock       queueClock
 	timer       deadlineTimer
-	moveTrouble atomic.Pointer[string]    // set by the Mover
+	moveTrouble atomic.Pointer[string]    // see SetMoveTrouble
 	keptUntil   atomic.Pointer[time.Time] // see graceLifetime
 	lastResume  atomic.Pointer[time.Time] // when a consumer last resumed its subscription
 	readersDue  atomic.Pointer[time.Time] // see graceReaders
@@ -151,6 +154,15 @@ func (q *Queue) Exclusive() control.Exclusive { return q.spec.Load().Lifetime.Ex
 
 // Log returns a logger that names the queue.
 func (q *Queue) Log() *slog.Logger { return q.o.Log }
+
+// Clock returns Options.Clock.
+func (q *Queue) Clock() Clock { return q.o.Clock }
+
+// WallClock returns the time of day of Options.WallClock.
+func (q *Queue) WallClock() time.Time { return q.o.WallClock() }
+
+// Allows reports whether the queue may write the commands of a cluster version.
+func (q *Queue) Allows(version uint32) bool { return q.proposer.reached(version) }
 
 // Group returns the queue's log. Stopping it also ends this node's leader term.
 func (q *Queue) Group() raftstore.Group { return q.proposer.group }
@@ -244,14 +256,15 @@ func read[T any](q *Queue, f func(*queue.State) T) (result T) {
 	return result
 }
 
-func (q *Queue) view() *queue.View { return read(q, (*queue.State).View) }
+// View returns the state as it is now. It does not change afterwards.
+func (q *Queue) View() *queue.View { return read(q, (*queue.State).View) }
 
 // Counts returns the state's message counts.
 func (q *Queue) Counts() queue.Counts { return read(q, (*queue.State).Counts) }
 
 // Peek returns up to n messages from an offset on, the offset to continue at, and whether more messages follow.
 func (q *Queue) Peek(from uint64, n int) (found []queue.Message, next uint64, more bool) {
-	v := q.view()
+	v := q.View()
 	found = v.Peek(from, n+1)
 	if len(found) > n {
 		return found[:n], found[n].Offset, true

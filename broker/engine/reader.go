@@ -115,7 +115,7 @@ func (r *Reader) Read(end uint64, each func(*wire.Record) (more bool)) (*wire.Ga
 	return nil, nil
 }
 
-func isLong(m *queue.HistoryMessage) bool { return payloadLength(&m.Message) > wire.InlineMax }
+func isLong(m *queue.HistoryMessage) bool { return PayloadLength(&m.Message) > wire.InlineMax }
 
 // prepare loads the index that has the next message.
 func (r *Reader) prepare(end uint64) (*wire.Gap, error) {
@@ -185,7 +185,7 @@ func (r *Reader) passOn(stored []byte, each func(*wire.Record) bool) (more bool,
 func (r *Reader) describe(headers []byte) {
 	m := &r.message
 	r.record = wire.Record{
-		Offset: m.Offset, Epoch: m.Epoch, Time: uint64(max(m.Wall, 0)), Length: payloadLength(&m.Message),
+		Offset: m.Offset, Epoch: m.Epoch, Time: uint64(max(m.Wall, 0)), Length: PayloadLength(&m.Message),
 		Headers: headers,
 	}
 }

@@ -22,6 +22,11 @@ var deadReasons = map[string]queue.DeadReason{
 	wire.ReasonExpired: queue.DeadExpired, wire.ReasonMaxLength: queue.DeadMaxLength,
 }
 
+// IsAutomatic reports whether a message can die for a reason without a consumer.
+func IsAutomatic(reason string) bool {
+	return reason == wire.ReasonExpired || reason == wire.ReasonMaxLength
+}
+
 // checkRestored refuses a restored message that the client may not publish, or that no queue can have held.
 func (p *Producer) checkRestored(f *wire.Publish) *wire.Error {
 	r := f.Restored
@@ -33,7 +38,7 @@ func (p *Producer) checkRestored(f *wire.Publish) *wire.Error {
 	case f.Place != nil && !placeOf(f).Valid():
 		return &wire.Error{Code: wire.OutOfRange, Detail: "No message of a history has that offset and time"}
 	case r.Dead == "":
-	case reason == 0 || r.Attempts == 0 && !isAutomatic(r.Dead) || r.Attempts > math.MaxUint32:
+	case reason == 0 || r.Attempts == 0 && !IsAutomatic(r.Dead) || r.Attempts > math.MaxUint32:
 		return &wire.Error{Code: wire.OutOfRange, Detail: fmt.Sprintf(
 			"No message is dead with the reason %.40q after %d attempts", r.Dead, r.Attempts)}
 	case f.Delay|f.TTL != 0:

@@ -3,7 +3,6 @@ package engine
 import (
 	"testing"
 
-	"weida/broker/control"
 	"weida/broker/queue"
 )
 
@@ -11,7 +10,8 @@ import (
 // named subscription stays, and so does what another client or an earlier release holds.
 func TestEndRevoked(t *testing.T) {
 	t.Parallel()
-	q := newMoveWorld(t).apply("q", control.QueueSpec{})
+	n := newWorld(t).owner(noPolicy)
+	q := n.q
 	revoked, allowed := [32]byte{1}, [32]byte{2}
 	for i, c := range []queue.Command{
 		{Kind: queue.Attach, Subscription: "named", Identity: revoked, Token: 7},
@@ -21,14 +21,14 @@ func TestEndRevoked(t *testing.T) {
 		{Kind: queue.Attach, Subscription: "earlier"},
 	} {
 		c.Session, c.Limit = uint64(i+1), 1
-		q.publish(nil, c.Subscription)
-		q.do(c)
+		n.publish(0)
+		q.state.Apply(c, nil)
 	}
-	q.do(queue.Command{Kind: queue.Suspend, Session: 10})
+	q.state.Apply(queue.Command{Kind: queue.Suspend, Session: 10}, nil)
 	mayConsume := func(identity [32]byte) bool { return identity == allowed }
 	commands, held := q.EndRevoked(mayConsume)
 	for _, c := range commands {
-		q.do(c)
+		q.state.Apply(c, nil)
 	}
 	_, stillHeld := q.EndRevoked(mayConsume)
 	if c := q.Counts(); !held || stillHeld || c.Ready != 3 || c.Unsettled != 2 || q.state.Subscriptions() != 3 {

@@ -17,7 +17,7 @@ type Selected struct {
 
 // Select finds the messages of a selection, and sets its Groups. The error names the first message that refuses it.
 func (q *Queue) Select(x *queue.Selection) (s Selected, _ *wire.Error) {
-	v := q.view()
+	v := q.View()
 	x.Groups = nil
 	for _, offset := range x.Offsets {
 		switch obstacle := v.Obstacle(offset, x.Term); {

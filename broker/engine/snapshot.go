@@ -14,7 +14,7 @@ func (m *Machine) ListedBodies() (n uint64, history bool) {
 }
 
 // Snapshot implements raftstore.Machine.
-func (m *Machine) Snapshot() raftstore.BodySource { return snapshot{m.q.view()} }
+func (m *Machine) Snapshot() raftstore.BodySource { return snapshot{m.q.View()} }
 
 // Restore implements raftstore.Machine.
 func (m *Machine) Restore(s raftstore.Source) error {

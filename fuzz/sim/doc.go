@@ -58,7 +58,7 @@
 //
 //   - Messages have headers, priorities, delays and times to live. Consumers release with a delay, extend, reject and
 //     hang. Pollers lease messages, and settle them with later leaders.
-//   - The real engine.Mover takes dead messages to a queue that may be full or without a leader. Leaders die just after
+//   - The real mover.Mover takes dead messages to a queue that may be full or without a leader. Leaders die just after
 //     a target has confirmed a message.
 //   - An admin changes policies, redrives, purges, and ends subscriptions and producer ids. A producer that has lost
 //     its id sends old messages again.

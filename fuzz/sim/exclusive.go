@@ -13,9 +13,9 @@ import (
 // repliesMax is how many replies may wait in the reply queue of a node before its requesters are full.
 const repliesMax = 4
 
-// Skip implements engine.MovePort. It asks the control leader to end the queue, as the close of its connection does.
+// Skip implements mover.Port. It asks the control leader to end the queue, as the close of its connection does.
 // That is certain once this node's registry shows it.
-func (m *mover) Skip(uid uint64) (noted bool) {
+func (m *movePort) Skip(uid uint64) (noted bool) {
 	n := m.r.n
 	q, found := n.controller.state.QueueOf(uid)
 	if !found || q.Metadata.DeletionTimestamp != 0 {
@@ -32,8 +32,8 @@ func (m *mover) Skip(uid uint64) (noted bool) {
 	return false
 }
 
-// RequesterIsFull implements engine.MovePort. A node that does not answer has no full requester.
-func (m *mover) RequesterIsFull(_ context.Context, requester control.Exclusive) bool {
+// RequesterIsFull implements mover.Port. A node that does not answer has no full requester.
+func (m *movePort) RequesterIsFull(_ context.Context, requester control.Exclusive) bool {
 	for _, n := range m.r.n.nodes {
 		if n.String() != requester.Node || !n.net.connected(m.r.n, n) {
 			continue

@@ -4,7 +4,7 @@ import (
 	"encoding/hex"
 	"slices"
 
-	"weida/broker/engine"
+	"weida/broker/engine/mover"
 	"weida/broker/queue"
 )
 
@@ -134,7 +134,7 @@ func (t *tracked) isRemoved(c *appliedCommand) bool {
 }
 
 // checkMovedDelay checks that a selected message keeps what is left of the delay of its publish.
-func (k *checker) checkMovedDelay(r *replica, t *tracked, out engine.MoveMessage) {
+func (k *checker) checkMovedDelay(r *replica, t *tracked, out mover.Message) {
 	left := span{t.wait.from, t.wait.length - min(microsOf(out.Delay), t.wait.length), publishDelay}
 	if t.attempts == 0 && t.dead == 0 && k.ledger(r.id).early(left, k.now) > 0 {
 		k.fail("W2 %v moves %v with a delay of %v, and its delay was %+v", r, t.m, out.Delay, t.wait)

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"weida/broker/engine"
+	"weida/broker/engine/mover"
 	"weida/broker/queue"
 	"weida/broker/wire"
 )
@@ -36,7 +37,7 @@ func (c *cluster) useLevers(g *group) {
 		c.revokeConsumer(g)
 	default:
 		if r, to := c.leader(g), pick(c.loop, c.groups); r != nil && to != g {
-			c.redrive(g, engine.RedriveRequest{To: uint64(to.id), Selection: c.drawSelection(r)})
+			c.redrive(g, mover.RedriveRequest{To: uint64(to.id), Selection: c.drawSelection(r)})
 		}
 	}
 }

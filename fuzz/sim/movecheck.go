@@ -6,7 +6,7 @@ import (
 	"strconv"
 
 	"weida/broker/control"
-	"weida/broker/engine"
+	"weida/broker/engine/mover"
 	"weida/broker/queue"
 	"weida/broker/wire"
 	"weida/internal/protocol/deaths"
@@ -85,7 +85,7 @@ func (m *model) moveAborted(e queue.Effect) {
 }
 
 // sent checks a message that a mover publishes, and returns it as a message of the target. A repeat returns the same.
-func (k *checker) sent(r *replica, to engine.MoveTarget, out engine.MoveMessage, payload []byte) *message {
+func (k *checker) sent(r *replica, to mover.Target, out mover.Message, payload []byte) *message {
 	source, target := k.ledger(r.id), raftstore.GroupID(to.UID)
 	t := source.model.moves[out.Seq]
 	if t == nil || !bytes.Equal(t.m.body, payload) {

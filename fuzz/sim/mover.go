@@ -8,6 +8,7 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/engine"
+	"weida/broker/engine/mover"
 	"weida/broker/queue"
 	"weida/broker/wire"
 	"weida/internal/admin/status"
@@ -21,10 +22,10 @@ const moverLinger = second
 // routesAge is how old the bindings of a node may be when it routes.
 const routesAge = second
 
-// mover runs the real engine.Mover of one leader term, and is its engine.MovePort.
-type mover struct {
+// movePort runs the real mover.Mover of one leader term, and is its mover.Port.
+type movePort struct {
 	*task
-	redrives  []engine.RedriveRequest
+	redrives  []mover.RedriveRequest
 	handsOver bool // a hand-over is asked for
 	woken     bool // the queue has announced work since the last step began
 	silent    bool // the registry has not become current in time
@@ -36,15 +37,15 @@ func (r *replica) startMover() {
 		r.mover.woken = true
 		return
 	}
-	m := new(mover)
+	m := new(movePort)
 	if r.startTask(m.run) {
 		r.mover = m
 	}
 }
 
-func (m *mover) run(t *task) {
+func (m *movePort) run(t *task) {
 	m.task = t
-	r, real := t.r, t.r.queue.NewMover(m)
+	r, real := t.r, mover.New(t.r.queue, m)
 	asked := func() bool { return len(m.redrives) > 0 || m.handsOver }
 	for t.ctx.Err() == nil {
 		m.woken = false
@@ -76,20 +77,20 @@ func (m *mover) run(t *task) {
 	}
 }
 
-// Registry implements engine.MovePort.
-func (m *mover) Registry(f func(*control.State)) { f(m.r.n.controller.state) }
+// Registry implements mover.Port.
+func (m *movePort) Registry(f func(*control.State)) { f(m.r.n.controller.state) }
 
-// AwaitRoutes implements engine.MovePort. Like a real node, it waits up to routesAge for the changes that are older
+// AwaitRoutes implements mover.Port. Like a real node, it waits up to routesAge for the changes that are older
 // than that, and does not wait again while the control leader is silent.
-func (m *mover) AwaitRoutes(string) {
+func (m *movePort) AwaitRoutes(string) {
 	n := m.r.n
 	entries := n.registry.committedBy(n.now - routesAge)
 	current := func() bool { return n.controlApplied >= entries }
 	m.silent = !current() && (m.silent || !m.within(routesAge, current))
 }
 
-// askDrops is engine.RedriveRequest.AskDrops.
-func (m *mover) askDrops(_ context.Context, uid uint64) (capacity.Drops, *wire.Error) {
+// askDrops is mover.RedriveRequest.AskDrops.
+func (m *movePort) askDrops(_ context.Context, uid uint64) (capacity.Drops, *wire.Error) {
 	n := m.r.n
 	if r := n.leader(&group{id: raftstore.GroupID(uid)}); r != nil && n.net.connected(n, r.n) {
 		return r.queue.Drops(), nil
@@ -97,15 +98,15 @@ func (m *mover) askDrops(_ context.Context, uid uint64) (capacity.Drops, *wire.E
 	return capacity.Drops{}, &wire.Error{Code: wire.NoQuorum}
 }
 
-// CatchUp implements engine.MovePort.
-func (m *mover) CatchUp(context.Context) bool {
+// CatchUp implements mover.Port.
+func (m *movePort) CatchUp(context.Context) bool {
 	n := m.r.n
 	version := n.registry.state.Version()
 	return m.within(second, func() bool { return n.controller.state.Version() >= version })
 }
 
-// Open implements engine.MovePort. Like the real client, it follows redirects for a while.
-func (m *mover) Open(_ context.Context, to engine.MoveTarget) (engine.MoveStream, *wire.Error) {
+// Open implements mover.Port. Like the real client, it follows redirects for a while.
+func (m *movePort) Open(_ context.Context, to mover.Target) (mover.Stream, *wire.Error) {
 	n, g := m.r.n, &group{id: raftstore.GroupID(to.UID)}
 	if n.o.bug == "moveAnew" {
 		to.Producer += fmt.Sprint("/", n.now)
@@ -140,11 +141,11 @@ func (m *mover) Open(_ context.Context, to engine.MoveTarget) (engine.MoveStream
 	return nil, &wire.Error{Code: wire.NoQuorum}
 }
 
-// moveStream is a mover's producer on its target. It implements engine.MoveStream and publisher.
+// moveStream is a mover's producer on its target. It implements mover.Stream and publisher.
 type moveStream struct {
-	mover  *mover
+	mover  *movePort
 	g      *group
-	to     engine.MoveTarget
+	to     mover.Target
 	stream *producerStream
 
 	open, over bool
@@ -177,14 +178,14 @@ func (s *moveStream) await(holds func() bool) bool {
 	return true
 }
 
-// Next implements engine.MoveStream.
+// Next implements mover.Stream.
 func (s *moveStream) Next() uint64 { return s.next }
 
-// Low implements engine.MoveStream.
+// Low implements mover.Stream.
 func (s *moveStream) Low() uint64 { return s.stream.low }
 
-// Send implements engine.MoveStream.
-func (s *moveStream) Send(_ context.Context, out engine.MoveMessage) {
+// Send implements mover.Stream.
+func (s *moveStream) Send(_ context.Context, out mover.Message) {
 	r := s.mover.r
 	res := &moveResult{err: &wire.Error{Code: wire.ConnectionLost}}
 	s.results = append(s.results, res)
@@ -212,7 +213,7 @@ func (s *moveStream) Send(_ context.Context, out engine.MoveMessage) {
 	s.stream.toNode(func() { s.stream.inbox = append(s.stream.inbox, attempt{m: res.m, frame: f}) })
 }
 
-// Flush implements engine.MoveStream.
+// Flush implements mover.Stream.
 func (s *moveStream) Flush(context.Context) (errs []*wire.Error) {
 	s.await(func() bool { return len(s.pending) == 0 })
 	for _, res := range s.results {
@@ -225,7 +226,7 @@ func (s *moveStream) Flush(context.Context) (errs []*wire.Error) {
 	return errs
 }
 
-// Room implements engine.MoveStream.
+// Room implements mover.Stream.
 func (s *moveStream) Room(context.Context) (messages, size uint64, _ *wire.Error) {
 	if s.over || !s.reachable() {
 		return 0, 0, &wire.Error{Code: wire.ConnectionLost}
@@ -234,7 +235,7 @@ func (s *moveStream) Room(context.Context) (messages, size uint64, _ *wire.Error
 	return n.Present(), n.Bytes - n.Present()*queue.MessageCost, nil
 }
 
-// BodyBytes implements engine.MoveStream.
+// BodyBytes implements mover.Stream.
 func (s *moveStream) BodyBytes(context.Context) (n uint64, known bool) {
 	if s.over || !s.reachable() {
 		return 0, false
@@ -242,7 +243,7 @@ func (s *moveStream) BodyBytes(context.Context) (n uint64, known bool) {
 	return s.stream.r.queue.BodyBytes(), true
 }
 
-// ReadHistory implements engine.MoveStream.
+// ReadHistory implements mover.Stream.
 func (s *moveStream) ReadHistory(_ context.Context, into *capacity.Contents) *wire.Error {
 	if s.over || !s.reachable() {
 		return &wire.Error{Code: wire.ConnectionLost}
@@ -253,7 +254,7 @@ func (s *moveStream) ReadHistory(_ context.Context, into *capacity.Contents) *wi
 	return err
 }
 
-// Close implements engine.MoveStream.
+// Close implements mover.Stream.
 func (s *moveStream) Close() {
 	s.over = true
 	s.stream.leave()

@@ -37,7 +37,7 @@ type replica struct {
 	configuring bool           // a command from SetSpec is in flight
 	registering map[string]bool
 	lastBody    raftstore.BodyRef // of the last file that was begun
-	mover       *mover            // nil unless it runs
+	mover       *movePort         // nil unless it runs
 	revoked     string            // the subscription that is being ended for its permission, or ""
 	time        replicaTime
 }

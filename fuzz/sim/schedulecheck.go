@@ -1,7 +1,7 @@
 package main
 
 import (
-	"weida/broker/engine"
+	"weida/broker/engine/mover"
 	"weida/broker/wire"
 	"weida/internal/protocol/schedule"
 )
@@ -39,7 +39,7 @@ func (t *tracked) afterSchedule(life span) span {
 
 // withMovedSchedule returns the headers of a moved message with its schedule. That asks for a delay only if the
 // message was still waiting when its move began. Its delay may have ended since.
-func (t *tracked) withMovedSchedule(want wire.Headers, out engine.MoveMessage) wire.Headers {
+func (t *tracked) withMovedSchedule(want wire.Headers, out mover.Message) wire.Headers {
 	if want.Get(schedule.Header) == "" {
 		return want
 	}

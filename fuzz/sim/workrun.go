@@ -9,6 +9,7 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/engine"
+	"weida/broker/engine/mover"
 	"weida/broker/queue"
 	"weida/broker/wire"
 )
@@ -199,7 +200,7 @@ func (c *cluster) administer(g *group) {
 	case k < 13 && c.limitsDeadLetters() && len(c.sourcesOf(g)) > 0 && !g.startsCycle:
 		c.limitMessageBytes(g, pick(c.loop, []uint64{0, smallMessageBytes}))
 	case len(c.sourcesOf(g)) > 0:
-		c.redrive(g, engine.RedriveRequest{Allowed: c.sourcesOf(g), Count: uint64(c.rng.IntN(4))})
+		c.redrive(g, mover.RedriveRequest{Allowed: c.sourcesOf(g), Count: uint64(c.rng.IntN(4))})
 	case k < 11:
 		c.onLeader(g, func(t *task) { c.endOne(t, t.r.queue.Producers(t.term), t.retire) })
 	case k < 15:
@@ -242,7 +243,7 @@ func (c *cluster) endOne(t *task, list []engine.Use, end endFunc) {
 }
 
 // redrive asks the mover of a queue's leader for a redrive.
-func (c *cluster) redrive(g *group, request engine.RedriveRequest) {
+func (c *cluster) redrive(g *group, request mover.RedriveRequest) {
 	if r := c.leader(g); r != nil {
 		if r.startMover(); r.mover != nil {
 			r.mover.redrives = append(r.mover.redrives, request)

@@ -95,10 +95,15 @@ var layerTable = []layer{
 	{"broker/internal/traffic", "broker/queue", "", "os net syscall log"},
 	{"broker/internal/quota", "broker/control broker/queue broker/wire", "", system},
 	{
+		"broker/engine/mover",
+		"broker/control broker/engine broker/internal/amqp/properties broker/internal/quota broker/internal/traffic " +
+			"broker/queue broker/wire internal/cluster/capacity internal/protocol/deaths internal/protocol/routing",
+		"", "os net syscall math/rand",
+	},
+	{
 		"broker/engine",
-		"broker/control broker/internal/amqp/properties internal/cluster/capacity broker/queue broker/wire " +
-			"broker/internal/quota broker/internal/traffic " +
-			"internal/protocol/compression internal/protocol/deaths internal/protocol/routing fsync raftstore segment wal",
+		"broker/control broker/internal/traffic broker/queue broker/wire internal/cluster/capacity " +
+			"internal/protocol/compression fsync raftstore segment wal",
 		"", "os net syscall math/rand",
 	},
 	{

@@ -9,13 +9,14 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/engine"
+	"weida/broker/engine/mover"
 	"weida/internal/host/wait"
 )
 
 // errNotLed ends a hand-over on a node that no longer leads the queue.
 var errNotLed = errors.New("this node does not lead the queue")
 
-// mayHandOver reports whether a queue may have messages for engine.Mover.HandOver. It reads none of them.
+// mayHandOver reports whether a queue may have messages for mover.Mover.HandOver. It reads none of them.
 func (ms *Movers) mayHandOver(q *engine.Queue) (may bool) {
 	if q.MayHandOver() {
 		ms.registry.Read(func(s *control.State) { may = control.RoutesOf(s).IsBehindHash(uint64(q.ID())) })
@@ -23,9 +24,9 @@ func (ms *Movers) mayHandOver(q *engine.Queue) (may bool) {
 	return may
 }
 
-// handOver runs engine.Mover.HandOver for a queue, if that may have work.
+// handOver runs mover.Mover.HandOver for a queue, if that may have work.
 func (ms *Movers) handOver(ctx context.Context, q *engine.Queue) (err error) {
-	if ms.mayHandOver(q) && !ms.runJob(ctx, q, func(ctx context.Context, m *engine.Mover) { err = m.HandOver(ctx) }) {
+	if ms.mayHandOver(q) && !ms.runJob(ctx, q, func(ctx context.Context, m *mover.Mover) { err = m.HandOver(ctx) }) {
 		return errNotLed
 	}
 	return err

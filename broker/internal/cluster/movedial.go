@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"weida/broker/engine"
+	"weida/broker/engine/mover"
 	"weida/broker/wire"
 	"weida/internal/host/wait"
 )
@@ -15,13 +15,13 @@ const moveOpenWait = 500 * time.Millisecond
 // moveDials opens the producers of one mover in the background, so that a target that does not answer delays no other.
 // Only the mover's goroutine calls its methods.
 type moveDials struct {
-	open  func(context.Context, engine.MoveTarget) (*moveStream, *wire.Error)
+	open  func(context.Context, mover.Target) (*moveStream, *wire.Error)
 	byUID map[uint64]*moveDial
 }
 
 // moveDial is one attempt to open a producer.
 type moveDial struct {
-	target engine.MoveTarget
+	target mover.Target
 	cancel context.CancelFunc
 	done   chan struct{} // closed when stream or err is set
 	stream *moveStream
@@ -30,7 +30,7 @@ type moveDial struct {
 }
 
 // try returns the producer of an earlier attempt, or starts one. If that is not done yet, it returns an error.
-func (d *moveDials) try(ctx context.Context, t engine.MoveTarget) (*moveStream, *wire.Error) {
+func (d *moveDials) try(ctx context.Context, t mover.Target) (*moveStream, *wire.Error) {
 	dial := d.byUID[t.UID]
 	if dial == nil || dial.target != t {
 		d.discard(t.UID)
@@ -51,7 +51,7 @@ func (d *moveDials) try(ctx context.Context, t engine.MoveTarget) (*moveStream, 
 	return dial.stream, dial.err
 }
 
-func (d *moveDials) start(ctx context.Context, t engine.MoveTarget) *moveDial {
+func (d *moveDials) start(ctx context.Context, t mover.Target) *moveDial {
 	dial, began := &moveDial{target: t, done: make(chan struct{})}, time.Now()
 	ctx, dial.cancel = context.WithCancel(context.WithoutCancel(ctx)) // it outlasts one attempt of a redrive
 	d.byUID[t.UID] = dial

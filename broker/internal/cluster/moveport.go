@@ -11,6 +11,7 @@ import (
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/engine"
+	"weida/broker/engine/mover"
 	"weida/broker/internal/access"
 	"weida/broker/internal/registry"
 	"weida/broker/queue"
@@ -62,7 +63,7 @@ func (s *moverClient) get(ctx context.Context) (_ *client.Client, err error) {
 	return s.c, err
 }
 
-// movePort implements engine.MovePort. It reaches the target through this node, which forwards to the target's leader.
+// movePort implements mover.Port. It reaches the target through this node, which forwards to the target's leader.
 type movePort struct {
 	*engine.Queue // for Ask
 	registry      *registry.Registry
@@ -84,7 +85,7 @@ func (ms *Movers) newPort(q *engine.Queue) *movePort {
 	return p
 }
 
-// Registry implements engine.MovePort.
+// Registry implements mover.Port.
 func (p *movePort) Registry(f func(*control.State)) { p.registry.ReadNewest(f) }
 
 // AwaitRoutes lets the mover route dead letters by the same bindings as a publisher.
@@ -101,8 +102,8 @@ func (p *movePort) RequesterIsFull(ctx context.Context, requester control.Exclus
 // Skip lets the mover leave out an exclusive queue that does not answer.
 func (p *movePort) Skip(uid uint64) (noted bool) { return p.skip(uid) }
 
-// Open implements engine.MovePort.
-func (p *movePort) Open(ctx context.Context, t engine.MoveTarget) (engine.MoveStream, *wire.Error) {
+// Open implements mover.Port.
+func (p *movePort) Open(ctx context.Context, t mover.Target) (mover.Stream, *wire.Error) {
 	if !t.Impatient {
 		p.dials.discard(t.UID) // the new producer would fence that one
 		stream, err := p.open(ctx, t)
@@ -122,7 +123,7 @@ func (p *movePort) Open(ctx context.Context, t engine.MoveTarget) (engine.MoveSt
 }
 
 // open may be called from any goroutine.
-func (p *movePort) open(ctx context.Context, t engine.MoveTarget) (*moveStream, *wire.Error) {
+func (p *movePort) open(ctx context.Context, t mover.Target) (*moveStream, *wire.Error) {
 	c, err := p.client.get(ctx)
 	if err != nil {
 		return nil, moveError(err)
@@ -141,23 +142,23 @@ func (p *movePort) open(ctx context.Context, t engine.MoveTarget) (*moveStream, 
 	return &moveStream{client: c, producer: producer, target: t}, nil
 }
 
-// moveStream implements engine.MoveStream.
+// moveStream implements mover.Stream.
 type moveStream struct {
 	client   *client.Client
 	producer *client.Producer
-	target   engine.MoveTarget
+	target   mover.Target
 	results  []chan *wire.Error // one per Send since the last Flush
 	failed   *wire.Error        // a Send was not taken, so the later ones are left out
 }
 
-// Next implements engine.MoveStream.
+// Next implements mover.Stream.
 func (s *moveStream) Next() uint64 { return s.producer.Next() }
 
 // Low returns the lowest sequence that the target remembered when the stream was opened.
 func (s *moveStream) Low() uint64 { return s.producer.Low() }
 
-// Send implements engine.MoveStream.
-func (s *moveStream) Send(ctx context.Context, m engine.MoveMessage) {
+// Send implements mover.Stream.
+func (s *moveStream) Send(ctx context.Context, m mover.Message) {
 	result := make(chan *wire.Error, 1)
 	s.results = append(s.results, result)
 	if s.failed == nil {
@@ -177,7 +178,7 @@ func (s *moveStream) Send(ctx context.Context, m engine.MoveMessage) {
 	}
 }
 
-// Flush implements engine.MoveStream.
+// Flush implements mover.Stream.
 func (s *moveStream) Flush(ctx context.Context) []*wire.Error {
 	defer context.AfterFunc(ctx, s.Close)() // which answers every message
 	list := make([]*wire.Error, len(s.results))
@@ -188,7 +189,7 @@ func (s *moveStream) Flush(ctx context.Context) []*wire.Error {
 	return list
 }
 
-// Room implements engine.MoveStream.
+// Room implements mover.Stream.
 func (s *moveStream) Room(ctx context.Context) (messages, bytes uint64, _ *wire.Error) {
 	inventory, err := s.client.Inventory(ctx, s.target.Name, client.InventoryOptions{UID: s.target.UID})
 	for _, offsets := range inventory.Offsets {
@@ -214,7 +215,7 @@ func (s *moveStream) BodyBytes(ctx context.Context) (n uint64, known bool) {
 	return d.BodyBytes, err == nil
 }
 
-// Close implements engine.MoveStream. It does not wait for answers.
+// Close implements mover.Stream. It does not wait for answers.
 func (s *moveStream) Close() {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()

@@ -7,6 +7,7 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/engine"
+	"weida/broker/engine/mover"
 	"weida/broker/internal/registry"
 	"weida/broker/wire"
 	"weida/internal/host/wait"
@@ -18,7 +19,7 @@ const moverLinger = time.Second
 // redriveRetry is the pause of a redrive whose target has not answered yet.
 const redriveRetry = 200 * time.Millisecond
 
-// Movers runs an engine.Mover for each queue that this node leads and that has messages to move. Any goroutine may
+// Movers runs an mover.Mover for each queue that this node leads and that has messages to move. Any goroutine may
 // call its exported methods.
 type Movers struct {
 	registry *registry.Registry
@@ -38,7 +39,7 @@ type Movers struct {
 // moverTask is the goroutine that moves the messages of one queue.
 type moverTask struct {
 	wake chan struct{} // there may be new work
-	jobs chan func(context.Context, *engine.Mover)
+	jobs chan func(context.Context, *mover.Mover)
 	done chan struct{}
 }
 
@@ -73,7 +74,7 @@ func (ms *Movers) taskOf(q *engine.Queue) *moverTask {
 	t := ms.running[q]
 	if t == nil && ms.tasks != nil && servedTerm(q) != nil {
 		t = &moverTask{
-			wake: make(chan struct{}, 1), jobs: make(chan func(context.Context, *engine.Mover)), done: make(chan struct{}),
+			wake: make(chan struct{}, 1), jobs: make(chan func(context.Context, *mover.Mover)), done: make(chan struct{}),
 		}
 		ms.running[q] = t
 		ms.tasks.run(func(ctx context.Context) { ms.run(ctx, q, t) })
@@ -120,7 +121,7 @@ func (ms *Movers) serve(ctx context.Context, q *engine.Queue, term *engine.Leade
 	defer ms.client.release()
 	port := ms.newPort(q)
 	defer port.dials.close()
-	m := q.NewMover(port)
+	m := mover.New(q, port)
 	defer m.Close()
 	for ctx.Err() == nil {
 		pause, idle := m.Step(ctx)
@@ -147,7 +148,7 @@ func (ms *Movers) serve(ctx context.Context, q *engine.Queue, term *engine.Leade
 // for again: this node does not lead the queue, a target has stopped answering, or ctx has ended.
 //
 // Redrive waits for a target that does not answer, so that the Mover can move dead letters meanwhile.
-func (ms *Movers) Redrive(ctx context.Context, q *engine.Queue, req engine.RedriveRequest) engine.RedriveResult {
+func (ms *Movers) Redrive(ctx context.Context, q *engine.Queue, req mover.RedriveRequest) mover.RedriveResult {
 	for began := time.Now(); ; {
 		res := ms.tryRedrive(ctx, q, req)
 		switch {
@@ -163,9 +164,9 @@ func (ms *Movers) Redrive(ctx context.Context, q *engine.Queue, req engine.Redri
 	}
 }
 
-func (ms *Movers) tryRedrive(ctx context.Context, q *engine.Queue, req engine.RedriveRequest) engine.RedriveResult {
-	res := engine.RedriveResult{Next: req.Start, End: req.End, Code: wire.LedElsewhere}
-	ms.runJob(ctx, q, func(ctx context.Context, m *engine.Mover) {
+func (ms *Movers) tryRedrive(ctx context.Context, q *engine.Queue, req mover.RedriveRequest) mover.RedriveResult {
+	res := mover.RedriveResult{Next: req.Start, End: req.End, Code: wire.LedElsewhere}
+	ms.runJob(ctx, q, func(ctx context.Context, m *mover.Mover) {
 		res = m.Redrive(ctx, req)
 		if res.Code != 0 && res.Code != wire.MutationIndeterminate && ctx.Err() != nil {
 			res.Code, res.Detail = wire.LedElsewhere, "" // it was interrupted, and can be asked for again
@@ -176,9 +177,9 @@ func (ms *Movers) tryRedrive(ctx context.Context, q *engine.Queue, req engine.Re
 
 // runJob calls job with the queue's Mover, and with a context that also ends with the leader term. It returns false
 // without that call if this node does not lead the queue, or ctx ends first.
-func (ms *Movers) runJob(ctx context.Context, q *engine.Queue, job func(context.Context, *engine.Mover)) bool {
+func (ms *Movers) runJob(ctx context.Context, q *engine.Queue, job func(context.Context, *mover.Mover)) bool {
 	done := make(chan struct{})
-	run := func(termCtx context.Context, m *engine.Mover) {
+	run := func(termCtx context.Context, m *mover.Mover) {
 		defer close(done)
 		both, cancel := context.WithCancel(termCtx)
 		defer cancel()

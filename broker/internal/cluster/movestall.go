@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"weida/broker/engine"
+	"weida/broker/engine/mover"
 	"weida/broker/wire"
 )
 
@@ -25,8 +25,8 @@ type impatientStream struct {
 	bytes  int64         // of those messages
 }
 
-// Send implements engine.MoveStream.
-func (s *impatientStream) Send(ctx context.Context, m engine.MoveMessage) {
+// Send implements mover.Stream.
+func (s *impatientStream) Send(ctx context.Context, m mover.Message) {
 	s.bytes += m.Length
 	limit := (moveStallFirst + time.Duration(s.bytes>>20)*moveTimePerMiB) << min(s.stalls.Load(), 10)
 	if s.timer == nil {
@@ -40,7 +40,7 @@ func (s *impatientStream) Send(ctx context.Context, m engine.MoveMessage) {
 	s.moveStream.Send(ctx, m)
 }
 
-// Flush implements engine.MoveStream.
+// Flush implements mover.Stream.
 func (s *impatientStream) Flush(ctx context.Context) []*wire.Error {
 	results := s.moveStream.Flush(ctx)
 	if s.timer != nil && !s.timer.Stop() {

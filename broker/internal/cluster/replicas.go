@@ -10,6 +10,7 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/engine"
+	"weida/broker/internal/amqp/properties"
 	"weida/broker/internal/datadir"
 	"weida/broker/internal/registry"
 	"weida/broker/wire"
@@ -116,7 +117,8 @@ func (r *Replicas) openLog(k *control.Queue, row *control.Replica, earlier *engi
 		Name: k.Metadata.Name, ID: raftstore.GroupID(k.Metadata.UID), Spec: k.Spec, Replica: row.Replica,
 		Owned: row.Owner, Log: r.dir.Log, Clock: SystemClock{}, Changed: r.changed,
 		ClusterVersion: r.version, Observe: r.observe, MoveDue: r.moveDue, Unused: r.unused,
-		Lost: r.LossTimes.recorder(k.Metadata.UID), WallClock: r.clocks.Latest, EarliestWallClock: r.clocks.Earliest,
+		ExpiresAtOnce: properties.ExpiresAtOnce,
+		Lost:          r.LossTimes.recorder(k.Metadata.UID), WallClock: r.clocks.Latest, EarliestWallClock: r.clocks.Earliest,
 		AwaitsClocks: r.clocks.Awaits, Restoring: r.restoring(),
 	})
 	if earlier != nil {

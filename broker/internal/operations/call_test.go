@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"weida/broker/control"
-	"weida/broker/engine"
+	"weida/broker/engine/mover"
 	"weida/broker/internal/amqp"
 	declarer "weida/broker/internal/declare"
 	"weida/broker/internal/slownode"
@@ -69,15 +69,15 @@ func TestCallReturnsItsAnswerOrItsRefusal(t *testing.T) {
 // The JSON of the releases up to cluster version 8.
 type (
 	releasedRequest struct {
-		Op      string                 `json:"op"`
-		Group   uint64                 `json:"group,omitempty"`
-		To      uint64                 `json:"to,omitempty"`
-		Owner   control.Exclusive      `json:"owner,omitzero"`
-		Version uint64                 `json:"version,omitempty"`
-		Users   *releasedUsers         `json:"users,omitempty"`
-		Redrive *engine.RedriveRequest `json:"redrive,omitempty"`
-		AMQP    status.AMQPQuery       `json:"amqp,omitzero"`
-		Slow    slowRequest            `json:"slow,omitzero"`
+		Op      string                `json:"op"`
+		Group   uint64                `json:"group,omitempty"`
+		To      uint64                `json:"to,omitempty"`
+		Owner   control.Exclusive     `json:"owner,omitzero"`
+		Version uint64                `json:"version,omitempty"`
+		Users   *releasedUsers        `json:"users,omitempty"`
+		Redrive *mover.RedriveRequest `json:"redrive,omitempty"`
+		AMQP    status.AMQPQuery      `json:"amqp,omitzero"`
+		Slow    slowRequest           `json:"slow,omitzero"`
 	}
 	releasedUsers struct {
 		UID     uint64                     `json:"uid"`
@@ -91,14 +91,14 @@ type (
 		Groups  *status.MessageGroupsQuery `json:"groups,omitempty"`
 	}
 	releasedReply struct {
-		Facts    *status.Facts         `json:"facts,omitempty"`
-		Users    releasedUsersReply    `json:"users,omitzero"`
-		Redrive  *engine.RedriveResult `json:"redrive,omitempty"`
-		HTTPS    status.HTTPSNode      `json:"https,omitzero"`
-		AMQP     status.AMQPAnswer     `json:"amqp,omitzero"`
-		Owner    amqp.OwnerState       `json:"owner,omitempty"`
-		LinkLost bool                  `json:"linkLost,omitempty"`
-		Slow     slownode.Report       `json:"slow,omitzero"`
+		Facts    *status.Facts        `json:"facts,omitempty"`
+		Users    releasedUsersReply   `json:"users,omitzero"`
+		Redrive  *mover.RedriveResult `json:"redrive,omitempty"`
+		HTTPS    status.HTTPSNode     `json:"https,omitzero"`
+		AMQP     status.AMQPAnswer    `json:"amqp,omitzero"`
+		Owner    amqp.OwnerState      `json:"owner,omitempty"`
+		LinkLost bool                 `json:"linkLost,omitempty"`
+		Slow     slownode.Report      `json:"slow,omitzero"`
 	}
 	releasedUsersReply struct {
 		Subscriptions status.SubscriptionList `json:"subscriptions,omitzero"`
@@ -154,7 +154,7 @@ func TestReleasedFormsOfNodeCalls(t *testing.T) {
 	for _, state := range []amqp.OwnerState{amqp.OwnerGone, amqp.OwnerConnected} {
 		checkForm(t, askOwner, 0, owner, state, req{Op: "owner", Owner: owner}, rep{Owner: state})
 	}
-	part, result := engine.RedriveRequest{To: 4}, engine.RedriveResult{Next: 9}
+	part, result := mover.RedriveRequest{To: 4}, mover.RedriveResult{Next: 9}
 	checkForm(t, redrive, 7, part, result, req{Op: "redrive", Group: 7, Redrive: &part}, rep{Redrive: &result})
 	report := slownode.Report{Paused: 1}
 	slow := slowRequest{From: 1, Report: report}

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"weida/broker/control"
-	"weida/broker/engine"
+	"weida/broker/engine/mover"
 	"weida/broker/internal/registry"
 	"weida/broker/peer"
 	"weida/broker/queue"
@@ -67,7 +67,7 @@ func (o *Node) redriveParts(ctx context.Context, r status.Redrive, loads map[str
 	if err := o.checkAllowDrops(ctx, r.AllowDrops); err != nil {
 		return res, err
 	}
-	req := engine.RedriveRequest{
+	req := mover.RedriveRequest{
 		To: r.To, Allowed: r.Allowed, Denied: r.Denied, From: r.From, DryRun: r.DryRun, AllowDrops: r.AllowDrops,
 	}
 	start, limit := time.Now(), redriveTime
@@ -115,7 +115,7 @@ func (o *Node) targetOf(name string, allowDrops bool) capacity.Target {
 }
 
 // loadOf returns what a dry run would add to a target.
-func loadOf(res *engine.RedriveResult, target string) capacity.Load {
+func loadOf(res *mover.RedriveResult, target string) capacity.Load {
 	load := loadOfCost(res.Moved[target], res.Bytes[target])
 	load.HeaderBytes, load.Grouped = res.HeaderBytes[target], res.Grouped[target]
 	return load
@@ -160,7 +160,7 @@ func (o *Node) liveAnywhere(ctx context.Context, uid uint64) status.Live {
 	return status.Live{}
 }
 
-func addPart(res *status.RedriveResponse, part *engine.RedriveResult) {
+func addPart(res *status.RedriveResponse, part *mover.RedriveResult) {
 	for name, n := range part.Moved {
 		res.Targets[name] += n
 		res.Moved += n
@@ -175,20 +175,20 @@ func addPart(res *status.RedriveResponse, part *engine.RedriveResult) {
 }
 
 // redriveAtLeader offers a part to the nodes of the queue's replicas, until one leads.
-func (o *Node) redriveAtLeader(ctx context.Context, uid uint64, req engine.RedriveRequest) engine.RedriveResult {
+func (o *Node) redriveAtLeader(ctx context.Context, uid uint64, req mover.RedriveRequest) mover.RedriveResult {
 	k, found := o.registry.QueueOf(uid)
 	if !found {
-		return engine.RedriveResult{Code: wire.NoSuchResource, Detail: "The queue was deleted"}
+		return mover.RedriveResult{Code: wire.NoSuchResource, Detail: "The queue was deleted"}
 	}
 	for _, node := range o.leaderCandidates(&k) {
 		if part := o.redriveAt(ctx, node, uid, req); part.Code != wire.LedElsewhere || len(part.Moved) > 0 {
 			return part
 		}
 	}
-	return engine.RedriveResult{Code: wire.LedElsewhere}
+	return mover.RedriveResult{Code: wire.LedElsewhere}
 }
 
-func (o *Node) redriveAt(ctx context.Context, node, uid uint64, req engine.RedriveRequest) engine.RedriveResult {
+func (o *Node) redriveAt(ctx context.Context, node, uid uint64, req mover.RedriveRequest) mover.RedriveResult {
 	part, err := redrive.forGroup(ctx, o, node, uid, req)
 	var down *peer.DownError
 	var refused *peer.StreamRefusedError
@@ -196,33 +196,33 @@ func (o *Node) redriveAt(ctx context.Context, node, uid uint64, req engine.Redri
 	case err == nil:
 		return part
 	case req.DryRun || errors.As(err, &down) || errors.As(err, &refused):
-		return engine.RedriveResult{Code: wire.LedElsewhere}
+		return mover.RedriveResult{Code: wire.LedElsewhere}
 	}
-	return engine.RedriveResult{
+	return mover.RedriveResult{
 		Code:   wire.MutationIndeterminate,
 		Detail: fmt.Sprintf("The node of a replica did not answer, and may have moved more messages: %v", err),
 	}
 }
 
-var redrive = declare(nodeCall[engine.RedriveRequest, engine.RedriveResult]{
+var redrive = declare(nodeCall[mover.RedriveRequest, mover.RedriveResult]{
 	name: "redrive", version: control.DeliveryVersion,
-	serve: func(o *Node, ctx context.Context, uid uint64, req engine.RedriveRequest) (engine.RedriveResult, error) {
+	serve: func(o *Node, ctx context.Context, uid uint64, req mover.RedriveRequest) (mover.RedriveResult, error) {
 		return o.redriveHere(ctx, uid, req), nil
 	},
 })
 
 // redriveHere runs a part of a redrive if this node leads the queue.
-func (o *Node) redriveHere(ctx context.Context, uid uint64, req engine.RedriveRequest) engine.RedriveResult {
+func (o *Node) redriveHere(ctx context.Context, uid uint64, req mover.RedriveRequest) mover.RedriveResult {
 	o.wake(ctx, uid)
 	q := o.openQueue(uid)
 	if q == nil || o.cluster.Version() < control.DeliveryVersion {
-		return engine.RedriveResult{Code: wire.LedElsewhere}
+		return mover.RedriveResult{Code: wire.LedElsewhere}
 	}
 	// The caller's registry may be ahead of this one, and a target that is unknown here would be skipped.
 	wait, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
 	if o.registry.AwaitIndex(wait, slices.Max(slices.Concat(req.Allowed, req.Denied, []uint64{req.To}))) != nil {
-		return engine.RedriveResult{Code: wire.LedElsewhere}
+		return mover.RedriveResult{Code: wire.LedElsewhere}
 	}
 	if o.cluster.Version() >= feature.TargetDrops {
 		req.AskDrops = o.askDrops

@@ -4,7 +4,7 @@ import (
 	"context"
 	"slices"
 
-	"weida/broker/engine"
+	"weida/broker/engine/mover"
 	"weida/broker/queue"
 	"weida/broker/wire"
 	"weida/internal/admin/status"
@@ -115,13 +115,13 @@ func (l ledQueue) moveSelected(ctx context.Context, x *queue.Selection, r *statu
 ) {
 	selected, _ := l.q.Select(new(*x)) // the move reports any error
 	res := l.node.redriveHere(ctx, uint64(l.q.ID()),
-		engine.RedriveRequest{To: r.To, Selection: x, DryRun: r.DryRun, AllowDrops: r.AllowDrops})
+		mover.RedriveRequest{To: r.To, Selection: x, DryRun: r.DryRun, AllowDrops: r.AllowDrops})
 	var target capacity.Target
 	for name, n := range res.Moved { // it has at most one
 		target = l.node.targetOf(name, r.AllowDrops)
 		a.Count, a.Bytes, a.Notes = n, res.Bytes[name], moveNotes(selected.Messages, target)
 	}
-	a.Pending, a.Gone, a.Held = res.Pending, res.Skipped[engine.SkipGone], res.Skipped[engine.SkipHeld]
+	a.Pending, a.Gone, a.Held = res.Pending, res.Skipped[mover.SkipGone], res.Skipped[mover.SkipHeld]
 	switch {
 	case res.Code == wire.LedElsewhere && a.Count == 0:
 		return a, notLeading()

@@ -13,7 +13,7 @@ import (
 	"weida/broker"
 	"weida/broker/client"
 	"weida/broker/control"
-	"weida/broker/engine"
+	"weida/broker/engine/mover"
 	"weida/broker/wire"
 	"weida/internal/admin/adminclient"
 	"weida/internal/admin/status"
@@ -279,7 +279,7 @@ func TestQueueOfAnEndedExchangeExpires(t *testing.T) {
 		h.publisher(h.conn).store("later", "", delayedBy(0, 120_000))
 		h.Check(h.ch.QueueUnbind("q", "", "later", nil))
 		for _, want := range []int{2, 1} {
-			time.Sleep(time.Minute + engine.ExchangeWait)
+			time.Sleep(time.Minute + mover.ExchangeWait)
 			if queues := h.Any().Registry().Queues; len(queues) != want {
 				t.Fatalf("the queues are %+v", queues)
 			}

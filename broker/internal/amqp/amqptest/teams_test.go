@@ -9,7 +9,7 @@ import (
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"weida/broker/control"
-	"weida/broker/engine"
+	"weida/broker/engine/mover"
 	"weida/internal/admin/status"
 	"weida/internal/testbed/virtual"
 )
@@ -173,7 +173,7 @@ func TestBodiesThatWaitForARateLeaveMemoryToOthers(t *testing.T) {
 
 func TestSubscriberMissesTheDeadLettersBeyondTheBound(t *testing.T) {
 	virtual.Test(t, func(t *testing.T) {
-		const size, letters = engine.OwedBytesMax/8 - 1024, 10
+		const size, letters = mover.OwedBytesMax/8 - 1024, 10
 		r := startTeams(t)
 		r.MakeQueue("bank.jobs", control.QueueSpec{Delivery: control.DeliveryPolicy{DeadLetterExchange: "events"}})
 		r.store("shop.events", make([]byte, quotaBytes/16))
@@ -191,7 +191,7 @@ func TestSubscriberMissesTheDeadLettersBeyondTheBound(t *testing.T) {
 			list := status.NoticesOf(&live)
 			return live.Dead == 8 && len(list) == 1 && strings.Contains(list[0].Message, "quota (2 recently")
 		})
-		r.limitBytes(2 * engine.OwedBytesMax)
+		r.limitBytes(2 * mover.OwedBytesMax)
 		r.awaitCounts("shop.events", 1+1+8, 0)
 	})
 }
