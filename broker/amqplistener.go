@@ -135,9 +135,9 @@ func (n *Node) serveAMQP(port net.Listener, keys *apiKeys) {
 	o := amqp.Options{
 		Plaintext: a.Plaintext || a.loopback(), Guest: a.Guest,
 		Node: n.c.Name, Version: n.c.Version.Version, ClusterID: n.clusterID, Log: n.c.Log.With("port", "amqp"),
-		Access: n.access, Dial: n.dialAs, CheckVersion: n.cluster.Registry.AwaitAllowed, Router: n.router,
+		Access: n.access, Dial: n.dialAs, Router: n.router,
 		AuditDenial: n.ports.handlers.AuditDenial, StopWait: a.StopWait, Memory: n.memory,
-		AwaitVersion: n.cluster.AwaitVersion, Exclusive: n.cluster.Exclusive, Owner: n.ops.OwnerState,
+		Exclusive: n.cluster.Exclusive, Owner: n.ops.OwnerState,
 		GlobalPrefetch: a.GlobalPrefetch, Handover: a.Handover, Limits: n.limits, Quotas: n.quotas,
 		TakeBack: n.ops.TakeBack, IsCutOff: n.ops.IsCutOff, DebtMax: n.c.test.DebtMax,
 		Login: func(ctx context.Context, from, name, token string) (access.Caller, error) {

@@ -18,6 +18,7 @@ import (
 	"weida/broker/internal/rabbitapi"
 	"weida/broker/internal/session"
 	"weida/broker/internal/sso"
+	"weida/internal/admin/definitions"
 	"weida/internal/host/socket"
 )
 
@@ -37,6 +38,7 @@ func (p *httpPorts) listen(c *Config, node admin.Node, keys access.Keys, message
 	o := admin.Options{
 		Version: c.Version, Node: c.Name, Profile: c.Profile, Log: c.Log,
 		Messages: messages, LoopbackMessages: c.AdminMessages, StallTime: c.test.HTTPStall,
+		OutdatedArguments: definitions.Outdated,
 	}
 	authority, err := c.Identity.Authority()
 	if err != nil {
@@ -45,10 +47,10 @@ func (p *httpPorts) listen(c *Config, node admin.Node, keys access.Keys, message
 	o.Authority = string(authority)
 	handlers := admin.NewPorts(node, o)
 	p.handlers = handlers
-	var rabbitAPI *rabbitapi.Server
+	rabbitAPI := admin.RabbitMQAPI{Reword: rabbitapi.Reword}
 	if c.RabbitMQAPI {
 		rabbit.Admin = handlers.API(keys)
-		rabbitAPI = rabbitapi.New(rabbit)
+		rabbitAPI.Serve = rabbitapi.New(rabbit).Serve
 	}
 	if c.Admin != "" {
 		host, _, err := net.SplitHostPort(c.Admin)

@@ -225,7 +225,7 @@ func (n *Node) sessionOptions() session.Options {
 	o := session.Options{
 		Log: n.c.Log, Identity: n.c.Identity, MessageMax: n.c.MessageMax, Queues: n.cluster, Router: n.c.router,
 		ClusterVersion: n.cluster.Version, Access: n.access, Shared: n.cluster.SharedIdentity(),
-		AwaitVersion: n.cluster.AwaitVersion, Exchanges: n.router, Memory: n.memory, OwnerGone: n.amqpOwnerGone,
+		Exchanges: n.router, Memory: n.memory, OwnerGone: n.amqpOwnerGone,
 		OwnerRestarted: n.amqpOwnerRestarted, Limits: n.limits, Quotas: n.quotas,
 		Ready: n.cluster.Ready(), AwaitReady: n.cluster.Registry.AwaitAllowed,
 		DiskBusy: func() bool { return n.storage.host.DiskBusy() && !n.stopping.Load() },

@@ -201,8 +201,6 @@ func (s *scene) lostAnswers() {
 		case publish && x.number <= 4: // the error pages of a proxy
 			x.forward()
 			http.Error(x, x.request.Header.Get("Authorization"), 500+x.number)
-		case publish && x.number == 5: // a node that does not know yet that the cluster supports keys
-			x.refuse(http.StatusConflict, "E1020")
 		default:
 			x.pass()
 		}
@@ -267,27 +265,12 @@ func (s *scene) numberOfKeys() {
 func (s *scene) withoutKeys() {
 	s.begin(control.QueueSpec{})
 	c, p := s.through(func(x *exchange) {
-		switch {
-		case x.route == "members":
-			answer := x.forward()
-			answer.Body = bytes.NewBufferString(strings.ReplaceAll(answer.Body.String(), `"features"`, `"other"`))
-			x.reply(answer)
-		case x.number == 1:
-			x.refuse(http.StatusServiceUnavailable, "E2004")
-		case x.number == 3:
-			x.loseAnswer()
-		default:
-			x.pass()
-		}
+		answer := x.forward()
+		answer.Body = bytes.NewBufferString(strings.ReplaceAll(answer.Body.String(), `"features"`, `"other"`))
+		x.reply(answer)
 	})
-	if r := s.publish(c, text("refused at first")); r.Key != "" {
-		s.t.Errorf("got %+v", r)
-	}
-	s.expect(c.Publish(s.queue, text("unanswered"), patient), "Indeterminate", "may or may not")
-	s.expect(c.Publish(s.queue, driver.Message{Text: "x", Key: "mine"}, patient), "Refused", "E1020")
-	s.expect(c.Publish(s.queue, driver.Message{Text: "x", Priority: 1}, patient), "Refused", "support priorities")
-	s.expect(c.PublishToExchange(s.queue, text("x"), patient), "Refused", "support exchanges")
-	if s.expectStored(2); p.count("batch") != 3 {
+	s.expect(c.Publish(s.queue, text("x"), driver.Options{TimeoutMS: 1}), "Refused", "too old for this package")
+	if s.expectStored(0); p.count("batch") != 0 {
 		s.t.Errorf("%d publishes were sent", p.count("batch"))
 	}
 }

@@ -63,22 +63,13 @@ func (s *scene) history() {
 	_, r = c.Read(s.queue, driver.Options{From: "yesterday"})
 	s.expect(r, "Refused", "is not a place")
 	s.expect(next(s.t, c.Work(s.queue, driver.Options{}, nil).Result), "Refused", "E1030")
-
-	old, _ := s.through(func(x *exchange) {
-		http.Error(x, `{"code": "E5009", "detail": "a name is one segment of the path: write / in it as %2F"}`,
-			http.StatusBadRequest)
-	})
-	for _, name := range []string{"", "audit"} {
-		_, r = old.Read(s.queue, driver.Options{Name: name})
-		s.expect(r, "Refused", "is too old to read a history")
-	}
 }
 
-// throughOlder is through for a cluster that has no leases on names yet.
-func (s *scene) throughOlder(serve func(*exchange)) *driver.Client {
+// throughUnleased is through, but the proxy grants every lease on a name, as after one has passed to a rival unnoticed.
+func (s *scene) throughUnleased(serve func(*exchange)) *driver.Client {
 	c, _ := s.through(func(x *exchange) {
 		if x.request.Method == http.MethodPost && strings.Contains(x.request.URL.EscapedPath(), "/readers/") {
-			x.refuse(http.StatusConflict, "E1020")
+			fmt.Fprint(x, `{"held": true, "seconds": 3600}`)
 		} else {
 			serve(x)
 		}
@@ -152,14 +143,14 @@ func (s *scene) newStream() {
 // Without leases, only the comparison of positions keeps two readers apart.
 func (s *scene) namedReaders() {
 	s.begin(control.QueueSpec{Stream: true})
-	c, named := s.throughOlder((*exchange).pass), driver.Options{Name: "audit/é 1", From: "next"}
+	c, named := s.throughUnleased((*exchange).pass), driver.Options{Name: "audit/é 1", From: "next"}
 	s.publish(c, text("before"))
 	s.expectRecords(s.read(c, named), "") // the name keeps this start
 	must(s.t, c.PublishBatch(s.queue, []driver.Message{text("a"), text("b"), text("c")}, patient).Err())
 
 	// A position whose answer was lost is not taken for that of another reader.
 	var lost atomic.Bool
-	lossy := s.throughOlder(func(x *exchange) {
+	lossy := s.throughUnleased(func(x *exchange) {
 		if x.request.Method == http.MethodPut && !lost.Swap(true) {
 			time.Sleep(2 * time.Millisecond) // beyond the timeout
 			x.loseAnswer()
@@ -205,10 +196,10 @@ func (s *scene) sharedReader() {
 // The test takes the position back by hand, which a lease would prevent. The proxy reports the data-loss event.
 func (s *scene) lostPosition() {
 	s.begin(control.QueueSpec{Stream: true})
-	c, named := s.throughOlder((*exchange).pass), driver.Options{Name: "audit"}
+	c, named := s.throughUnleased((*exchange).pass), driver.Options{Name: "audit"}
 	must(s.t, c.PublishBatch(s.queue, []driver.Message{text("a"), text("b")}, patient).Err())
 	var term atomic.Int64
-	proxied := s.throughOlder(func(x *exchange) {
+	proxied := s.throughUnleased(func(x *exchange) {
 		switch ofQueue := strings.HasSuffix(x.request.URL.Path, s.queue); {
 		case ofQueue && x.number == 1:
 			http.Error(x, `{"live": null}`, http.StatusOK)

@@ -15,7 +15,7 @@ import (
 func TestCauses(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, Options{})
-	r.apply(control.Command{Raise: &control.Raise{To: control.WrittenVersion}})
+	r.apply(control.Command{Raise: &control.Raise{To: control.MaxClusterVersion}})
 	r.want(http.StatusCreated, "PUT", "/v1/queues/dead", `{"spec":{"replicas":3}}`)
 	r.want(http.StatusCreated, "PUT", "/v1/queues/source", `{"spec":{"replicas":3,"delivery":{"deadLetterQueue":"dead"}}}`)
 	old := newRig(t, Options{})

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"weida/broker/control"
 	"weida/broker/internal/gateway"
 	"weida/broker/internal/httpapi"
 	"weida/broker/internal/httpmsg"
@@ -36,6 +37,9 @@ type Options struct {
 	LoopbackMessages bool
 	// StallTime is how long the body of a message request may take for each 128 KiB. Default: 10 s.
 	StallTime time.Duration
+	// OutdatedArguments returns what an AMQP declare may state before a change of a queue and not after it, each as
+	// NAME=VALUE. Default: no warning names them.
+	OutdatedArguments func(before, after *control.QueueSpec) []string
 }
 
 func (o Options) withDefaults() Options {
@@ -72,7 +76,7 @@ func newHandler(n Node, o Options) *handler {
 	changes := &changeLimits{slots: make(chan struct{}, o.MutationsMax), timeout: o.MutationTime}
 	turnedAway := func() uint64 { return h.origin.count() + h.audit.denied.Load() }
 
-	resources := &resourceRoutes{observer: observer, changes: changes, clients: &h.clients}
+	resources := &resourceRoutes{observer: observer, changes: changes, clients: &h.clients, outdated: o.OutdatedArguments}
 	queue := &queueRoutes{observer, changes}
 	messages := &httpmsg.Server{
 		Gateway: o.Messages, OnLoopback: o.LoopbackMessages, StallTime: o.StallTime, Admitted: countAsMessageConn,

@@ -60,8 +60,6 @@ type Node interface {
 	OwnClientUses() []status.ClientUse
 	// Activity asks every member for the recent load of some queues, and adds that up.
 	Activity(ctx context.Context, q status.ActivityQuery) status.Activity
-	// Features returns the value of status.MemberList.Features. It waits briefly for a new cluster to raise its version.
-	Features(ctx context.Context) []string
 	// JoinSettings describes the cluster to a new node.
 	JoinSettings() status.JoinSettings
 

@@ -7,22 +7,29 @@ import (
 
 	"weida/broker/internal/access"
 	"weida/broker/internal/httpapi"
-	"weida/broker/internal/rabbitapi"
 )
 
+// RabbitMQAPI is RabbitMQ's management API.
+type RabbitMQAPI struct {
+	// Serve answers a request that was admitted. It is nil if the node does not serve the API.
+	Serve func(http.ResponseWriter, *httpapi.Call) error
+	// Reword gives a refusal the form that RabbitMQ's clients expect.
+	Reword func(*httpapi.Refusal)
+}
+
 // WithRabbitMQAPI returns a handler for the https or the loopback port. It passes the requests below /api/ to api,
-// which is nil if the node does not serve them, and all others to next.
-func (p Ports) WithRabbitMQAPI(api *rabbitapi.Server, keys access.Keys, next http.Handler) http.Handler {
+// and all others to next.
+func (p Ports) WithRabbitMQAPI(api RabbitMQAPI, keys access.Keys, next http.Handler) http.Handler {
 	h, logins := p.h, loginsTo(keys)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if !strings.HasPrefix(r.URL.EscapedPath(), rabbitapi.Prefix) {
+		if !strings.HasPrefix(r.URL.EscapedPath(), httpapi.RabbitMQPrefix) {
 			next.ServeHTTP(w, r)
 			return
 		}
 		h.serve(w, r, func(w *response, c *httpapi.Call) error {
 			err := h.serveRabbitMQ(api, logins, w, c)
 			if no, ok := errors.AsType[*httpapi.Refusal](err); ok {
-				if rabbitapi.Reword(no); no.Status == http.StatusUnauthorized {
+				if api.Reword(no); no.Status == http.StatusUnauthorized {
 					w.Header().Set("WWW-Authenticate", `Basic realm="RabbitMQ Management"`) // Nagios logs in only for this realm
 				}
 			}
@@ -33,9 +40,9 @@ func (p Ports) WithRabbitMQAPI(api *rabbitapi.Server, keys access.Keys, next htt
 
 // serveRabbitMQ admits a request. A browser adds a Basic login by itself, so the origin is checked first. No page needs
 // these routes, so a browser may change nothing, and the header X-Weida is not needed.
-func (h *handler) serveRabbitMQ(api *rabbitapi.Server, logins *access.Logins, w *response, c *httpapi.Call) error {
+func (h *handler) serveRabbitMQ(api RabbitMQAPI, logins *access.Logins, w *response, c *httpapi.Call) error {
 	r, reasons := c.Request, []string{anotherSite(c.Request)}
-	if api == nil {
+	if api.Serve == nil {
 		return unknownPath("this node does not serve RabbitMQ's management API; set `rabbitmqAPI: true` in its node file")
 	}
 	if !httpapi.OnHTTPS(r) {
@@ -57,6 +64,5 @@ func (h *handler) serveRabbitMQ(api *rabbitapi.Server, logins *access.Logins, w 
 		}
 		defer h.clients.end(who.Key)
 	}
-	serve := func(w http.ResponseWriter, c *httpapi.Call) error { return rabbitapi.Serve(api, w, c) }
-	return run(&httpapi.Route{Needs: httpapi.AnyKey, Serve: serve}, w, c)
+	return run(&httpapi.Route{Needs: httpapi.AnyKey, Serve: api.Serve}, w, c)
 }

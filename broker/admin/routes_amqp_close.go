@@ -64,7 +64,7 @@ func (s *queueRoutes) findConnection(c *httpapi.Call, name string) (status.AMQPC
 		for _, x := range a.Connections {
 			if x.Ref() == name {
 				return x, nil
-			} else if x.IsNamed(name) { // a node of an earlier release lists all
+			} else if x.IsNamed(name) {
 				found = append(found, x)
 			}
 		}

@@ -16,7 +16,7 @@ import (
 // app may bind mine to events.
 func newBindingRig(t *testing.T) (r *apiRig, app *user) {
 	r = newAPIRig(t, nil)
-	r.apply(control.Command{Raise: &control.Raise{To: control.MaintenanceVersion}})
+	r.apply(control.Command{Raise: &control.Raise{To: control.MaxClusterVersion}})
 	for _, name := range []string{"events", "secret"} {
 		r.want(http.StatusCreated, "PUT", "/v1/exchanges/"+name, `{"spec":{"type":"fanout"}}`)
 	}

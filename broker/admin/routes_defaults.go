@@ -9,7 +9,6 @@ import (
 	"weida/broker/control"
 	"weida/broker/internal/httpapi"
 	"weida/internal/admin/status"
-	"weida/internal/cluster/feature"
 )
 
 var (
@@ -72,11 +71,7 @@ func (s *resourceRoutes) askForDefaults(c *httpapi.Call, m *control.Mutation) er
 	} else if m.Queue.Replicas, err = strconv.Atoi(text); ok && err != nil {
 		return httpapi.Bad("fallbackReplicas is a whole number, not %q", status.Clip(text))
 	}
-	s.node.ReadState(func(state *control.State) {
-		if state.ClusterVersion() >= feature.QueueDefaults { // below that version, there are no defaults to take
-			m.Defaults = &control.TakeDefaults{Keep: slices.Compact(slices.Sorted(slices.Values(keep)))}
-		}
-	})
+	m.Defaults = &control.TakeDefaults{Keep: slices.Compact(slices.Sorted(slices.Values(keep)))}
 	return nil
 }
 
@@ -133,12 +128,8 @@ func defaultsWarnings(v *control.DefaultValues, state *control.State) (warnings 
 	case !ok && p.DeadLetterQueue != "":
 		warnings = append(warnings, fmt.Sprintf(missing, "queue", p.DeadLetterQueue))
 	case ok && target.Spec.Replicas < replicas:
-		effect := "also keep their dead letters"
-		if state.ClusterVersion() < feature.KeptDefaultRoutes {
-			effect = "do not take its dead-letter route"
-		}
-		warnings = append(warnings, fmt.Sprintf("queues with %d replicas %s while %q has fewer", replicas, effect,
-			p.DeadLetterQueue))
+		warnings = append(warnings, fmt.Sprintf("queues with %d replicas also keep their dead letters while %q has fewer",
+			replicas, p.DeadLetterQueue))
 	}
 	return warnings
 }

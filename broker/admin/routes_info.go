@@ -197,6 +197,6 @@ func (s *infoRoutes) members(c *httpapi.Call) (status.MemberList, error) {
 		}
 		list.Members = append(list.Members, m)
 	}
-	list.Features = s.node.Features(c.Context())
+	list.Features = []string{status.FeatureIdempotencyKeys, status.FeatureHandlerErrors}
 	return list, nil
 }

@@ -9,9 +9,7 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/internal/httpapi"
-	"weida/broker/internal/rabbitapi/accounts"
 	"weida/broker/wire"
-	rabbitdefs "weida/internal/admin/definitions"
 	"weida/internal/admin/harm"
 	"weida/internal/admin/status"
 )
@@ -81,7 +79,7 @@ func (s *resourceRoutes) refuseProtected(m *control.Mutation) (err error) {
 	}
 	s.node.ReadState(func(state *control.State) {
 		for _, d := range state.Definitions() {
-			if d.Metadata.Name == m.Name && accounts.IsProtected(&d.Spec) {
+			if d.Metadata.Name == m.Name && harm.IsProtected(&d.Spec) {
 				err = httpapi.Refuse(http.StatusConflict, wire.Unsafe, "the virtual host %s is protected from deletion; "+
 					"set its protected_from_deletion to false first", httpapi.Quoted(d.Spec.VirtualHost))
 			}
@@ -135,10 +133,8 @@ func (s *resourceRoutes) overruledValues(m *control.Mutation) (sentences []strin
 func (s *resourceRoutes) declareWarnings(m *control.Mutation) []string {
 	var stated []string
 	s.node.ReadState(func(state *control.State) {
-		if before, exists := state.Queue(m.Name); exists && m.Queue != nil {
-			for _, a := range rabbitdefs.Outdated(&before.Spec, m.Queue) {
-				stated = append(stated, a.Name+"="+a.Text)
-			}
+		if before, exists := state.Queue(m.Name); exists && m.Queue != nil && s.outdated != nil {
+			stated = s.outdated(&before.Spec, m.Queue)
 		}
 	})
 	if len(stated) == 0 {

@@ -131,7 +131,7 @@ func notPurged(queue string, e *wire.Error) error {
 		return queues.notFound(queue)
 	case wire.NotAllowed:
 		return httpapi.NotAllowed("%s", e.Detail)
-	case wire.NoHistory, wire.IsStream, wire.NeedsUpgrade:
+	case wire.NoHistory, wire.IsStream:
 		return httpapi.Refuse(http.StatusConflict, e.Code, "%s", e.Detail)
 	case wire.NotReady:
 		return httpapi.Refuse(http.StatusServiceUnavailable, wire.NotCommitted, "no node that leads the queue answers")

@@ -30,7 +30,7 @@ func (n redrivingNode) Redrive(_ context.Context, r status.Redrive) (status.Redr
 
 func newPolicyRig(t *testing.T, prepare func(*handler)) *apiRig {
 	r := newAPIRig(t, prepare)
-	r.apply(control.Command{Raise: &control.Raise{To: control.DeliveryVersion}})
+	r.apply(control.Command{Raise: &control.Raise{To: control.MaxClusterVersion}})
 	return r
 }
 

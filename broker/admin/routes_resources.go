@@ -17,10 +17,11 @@ import (
 // resourceRoutes serves the resources of the registry: queues, exchanges, connectors, clients and nodes.
 type resourceRoutes struct {
 	*observer
-	changes *changeLimits
-	clients *clientRequests
-	parsing sync.Mutex   // held while a large body is parsed
-	watches atomic.Int64 // that are open
+	changes  *changeLimits
+	clients  *clientRequests
+	parsing  sync.Mutex                                      // held while a large body is parsed
+	watches  atomic.Int64                                    // that are open
+	outdated func(before, after *control.QueueSpec) []string // may be nil
 }
 
 var (

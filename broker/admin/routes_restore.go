@@ -39,7 +39,7 @@ func (s restoreRoutes) get(*httpapi.Call) (r status.Restore, _ error) {
 
 func (s restoreRoutes) finish(c *httpapi.Call) (r status.Restore, err error) {
 	c.Note("verb", "finish-restore")
-	since, sinceErr := c.Number("amqpSince", 0, uint64(control.MaintenanceVersion), uint64(control.MaintenanceVersion)+1)
+	since, sinceErr := c.Number("amqpSince", 0, 7, 8)
 	dry, dryErr := c.Flag("dryRun")
 	if err := cmp.Or(sinceErr, dryErr); err != nil {
 		return r, err

@@ -1,14 +1,12 @@
 package client
 
 import (
-	"context"
 	"fmt"
 	"slices"
 	"strconv"
 	"time"
 
 	"weida/broker/wire"
-	"weida/internal/cluster/feature"
 )
 
 // attributes are the rarely used fields of a message, as a frame carries them. Its methods accept nil.
@@ -26,12 +24,12 @@ type attributes struct {
 }
 
 // attributesOf validates and copies m's attributes. It returns nil if m has none.
-func (p *Producer) attributesOf(ctx context.Context, m *Message) (_ *attributes, err error) {
+func (p *Producer) attributesOf(m *Message) (_ *attributes, err error) {
 	if len(m.Headers) == 0 && m.Delay == 0 && m.TTL == 0 && m.Low == 0 && m.Restored == nil && m.IdempotencyKey == "" &&
 		m.Priority == 0 && m.Group == "" && m.RoutingKey == "" && !m.AllowUnroutable {
 		return nil, nil
 	}
-	headers, err := p.headersOf(ctx, m)
+	headers, err := p.headersOf(m)
 	if err != nil {
 		return nil, err
 	}
@@ -47,33 +45,29 @@ func (p *Producer) attributesOf(ctx context.Context, m *Message) (_ *attributes,
 		return nil, &wire.Error{Code: wire.BadSequence, Detail: "Low is above every sequence"}
 	}
 	if a.key != "" {
-		if err := p.c.requireKeys(ctx, p.queue, a.key, p.o.Patience); err != nil {
+		if err := wire.CheckIdempotencyKey(a.key); err != nil {
 			return nil, err
 		}
 	}
 	if m.Restored != nil {
 		if len(m.CopiedTo) > 0 &&
-			(!p.queueStops || len(m.CopiedTo) > wire.CopiedToMax || slices.Max(m.CopiedTo) > wire.InstanceMax) {
-			return nil, outOfRange("CopiedTo is out of range, or lacks StopAtFailure or cluster version %d",
-				feature.RestoredCopies)
+			(!p.queueStops() || len(m.CopiedTo) > wire.CopiedToMax || slices.Max(m.CopiedTo) > wire.InstanceMax) {
+			return nil, outOfRange("CopiedTo is out of range, or lacks StopAtFailure")
 		}
 		if m.Place != nil {
-			if !p.queueStops || max(m.Place.Offset, m.Place.Time) > wire.InstanceMax {
-				return nil, outOfRange("Place is out of range, or lacks StopAtFailure or cluster version %d", feature.History)
+			if !p.queueStops() || max(m.Place.Offset, m.Place.Time) > wire.InstanceMax {
+				return nil, outOfRange("Place is out of range, or lacks StopAtFailure")
 			}
 			a.place = new(*m.Place)
 		}
 		a.restored, a.copiedTo = new(*m.Restored), slices.Clone(m.CopiedTo)
-		return a, p.c.requireRestore(ctx, p.queue, a.restored, p.o.Patience)
+		return a, checkRestored(a.restored)
 	}
-	if a.delay > 0 || a.ttl > 0 {
-		err = p.c.requireVersion(ctx, p.queue, wire.DeliveryVersion, p.o.Patience)
-	}
-	return a, err
+	return a, nil
 }
 
 // headersOf returns the encoded headers of m, with those of its priority, its group and its routing key.
-func (p *Producer) headersOf(ctx context.Context, m *Message) ([]byte, error) {
+func (p *Producer) headersOf(m *Message) ([]byte, error) {
 	headers := m.Headers.Lower()
 	switch {
 	case len(m.RoutingKey) > wire.RoutingKeyMax:
@@ -84,13 +78,10 @@ func (p *Producer) headersOf(ctx context.Context, m *Message) ([]byte, error) {
 		return nil, &wire.Error{Code: wire.BadRoutingKey, Detail: "The message goes to a queue"}
 	}
 	if m.Priority > 0 {
-		if err := p.requirePriority(ctx, m.Priority); err != nil {
-			return nil, err
-		}
 		headers = headers.With(wire.HeaderPriority, strconv.Itoa(int(m.Priority)))
 	}
 	if m.Group != "" {
-		if err := p.requireGroup(ctx, m.Group); err != nil {
+		if err := wire.CheckGroupLength(len(m.Group)); err != nil {
 			return nil, err
 		}
 		headers = headers.With(wire.HeaderGroup, m.Group)
@@ -99,41 +90,7 @@ func (p *Producer) headersOf(ctx context.Context, m *Message) ([]byte, error) {
 	if refused != nil {
 		return nil, refused
 	}
-	if wire.HeadersAreLarge(encoded) {
-		return encoded, p.c.requireLargeHeaders(ctx, p.queue, len(encoded), p.o.Patience)
-	}
 	return encoded, nil
-}
-
-// requirePriority refuses a priority that the cluster does not have yet.
-func (p *Producer) requirePriority(ctx context.Context, priority uint8) error {
-	if priority <= wire.PriorityMax {
-		return p.c.requireVersion(ctx, p.queue, wire.MaintenanceVersion, p.o.Patience)
-	}
-	err := p.c.requireVersion(ctx, p.queue, feature.RaisedLimits, p.o.Patience)
-	if hasCode(err, wire.NeedsUpgrade) {
-		return outOfRange("The priority is %d; it must be from 0 to %d below cluster version %d", priority,
-			wire.PriorityMax, feature.RaisedLimits)
-	}
-	return err
-}
-
-// requireGroup refuses a name that is too long, and a cluster that would ignore the group.
-func (p *Producer) requireGroup(ctx context.Context, name string) error {
-	if err := wire.CheckGroupLength(len(name)); err != nil {
-		return err
-	}
-	return p.c.requireFor(ctx, "a group", p.queue, feature.MessageGroups, p.o.Patience)
-}
-
-// requireLargeHeaders refuses headers of a size unless every node knows large ones. An older node would end the stream.
-func (c *Client) requireLargeHeaders(ctx context.Context, queue string, size int, patience time.Duration) error {
-	err := c.requireVersion(ctx, queue, feature.LargeHeaders, patience)
-	if hasCode(err, wire.NeedsUpgrade) {
-		return &wire.Error{Code: wire.HeadersTooLarge, Detail: fmt.Sprintf(
-			"They have %d bytes; the limit is %d below cluster version %d", size, wire.HeaderBytesMax, feature.LargeHeaders)}
-	}
-	return err
 }
 
 // size returns the bytes of the headers.
@@ -166,25 +123,17 @@ func (a *attributes) apply(f *wire.Publish) {
 	}
 }
 
-// requireRestore refuses what no frame can carry, and a cluster below wire.MaintenanceVersion.
-func (c *Client) requireRestore(ctx context.Context, queue string, r *wire.Restored, patience time.Duration) error {
+// checkRestored refuses what no frame can carry.
+func checkRestored(r *wire.Restored) error {
 	if max(r.Age, r.Attempts) > wire.InstanceMax || len(r.Dead) > wire.IDMax {
 		return outOfRange("The age, the attempts or the reason of a restored message is out of range")
 	}
-	return c.requireVersion(ctx, queue, wire.MaintenanceVersion, patience)
-}
-
-// requireKeys refuses an invalid idempotency key, and a cluster that does not know keys.
-func (c *Client) requireKeys(ctx context.Context, queue, key string, patience time.Duration) error {
-	if err := wire.CheckIdempotencyKey(key); err != nil {
-		return err
-	}
-	return c.requireFor(ctx, "an idempotency key", queue, wire.MaintenanceVersion, patience)
+	return nil
 }
 
 const (
 	durationMax = wire.DurationMax * time.Millisecond
-	longTimeMax = feature.LongTimeMaxMS * time.Millisecond
+	longTimeMax = wire.LongTimeMaxMS * time.Millisecond
 )
 
 // millis returns d in milliseconds, rounded up, or refuses it with wire.OutOfRange.

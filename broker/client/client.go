@@ -9,7 +9,6 @@ import (
 	"net"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"weida/broker/endpoint"
@@ -53,9 +52,6 @@ type Client struct {
 	open    sync.WaitGroup  // connections that have not ended
 	windows *channel.Budget // of all channels
 	shared  sharedProducers // of Publish
-
-	version        atomic.Uint64                  // the highest cluster version that a node has confirmed
-	refusedVersion atomic.Pointer[versionRefusal] // the latest; nil if there was none
 
 	absent  absences
 	leaders leaderHints

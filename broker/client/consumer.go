@@ -9,7 +9,6 @@ import (
 
 	"weida/broker/internal/transport"
 	"weida/broker/wire"
-	"weida/internal/cluster/feature"
 	"weida/internal/host/memory"
 )
 
@@ -32,19 +31,17 @@ type ConsumerOptions struct {
 	// The consumer keeps its open deliveries if it reconnects within 10 s after the queue is served again, and its
 	// settles then apply. Otherwise the queue delivers those messages again. Unless Subscription or Patience is set, the
 	// consumer then ends if the application had such a message, so that it never gets one twice without an error.
-	//
-	// Below cluster version 7, no delivery is kept, and a consumer without a Subscription ends with its connection.
 	Patience time.Duration
 	// Manual leaves the credit to the application, which calls Allow or Pull. Credit is then not used.
 	Manual bool
 	// DelayAccepts lets the broker store an accept up to 5 ms later, together with the queue's next change. That saves a
-	// flush on every replica. Flush ends the wait. Older nodes ignore it.
+	// flush on every replica. Flush ends the wait.
 	DelayAccepts bool
 	// Exclusive makes this the queue's only consumer. It is refused with wire.InExclusiveUse while there is another one,
-	// and so are others until it ends or withdraws. It needs cluster version 8.
+	// and so are others until it ends or withdraws.
 	Exclusive bool
 	// Priority makes the queue prefer this consumer to those of a lower one, as long as it has credit. It may be negative.
-	// It also chooses the single active consumer. Unless it is 0, it needs cluster version 9.
+	// It also chooses the single active consumer.
 	Priority int32
 }
 
@@ -88,7 +85,6 @@ type Consumer struct {
 
 	// guarded by mu
 	stream    *consumerStream // the current stream, or nil
-	withdraws bool            // the broker of the latest stream takes withdrawals
 	policy    wire.Policy     // of the latest stream
 	credit    uint64          // ConsumerOptions.Credit, unless a worker has changed it
 	ready     []*Delivery     // received on stream and not yet taken; bounded by the credit
@@ -153,11 +149,6 @@ func (c *Client) openConsumer(ctx context.Context, queue string, o ConsumerOptio
 	}
 	cautious := o.Patience == 0
 	o.defaults()
-	if o.Exclusive {
-		if err := c.requireVersion(ctx, queue, feature.ExclusiveConsumers, o.Patience); err != nil {
-			return nil, err
-		}
-	}
 	k := &Consumer{c: c, queue: queue, o: o, cautious: cautious, credit: uint64(o.Credit), held: make(map[settle]func())}
 	k.gate = memory.GateOf[*Delivery](ctx)
 	if k.gate != nil {
@@ -165,9 +156,6 @@ func (c *Client) openConsumer(ctx context.Context, queue string, o ConsumerOptio
 		k.allowed, k.window = k.own.Credit, k.gate.Window()
 	}
 	if o.Priority != 0 && k.window == 0 {
-		if err := c.requireVersion(ctx, queue, feature.PacedConsumers, o.Patience); err != nil {
-			return nil, err
-		}
 		k.window = wire.InstanceMax
 	}
 	if o.Patience > 0 {
@@ -337,8 +325,6 @@ func (k *Consumer) settle(ctx context.Context, d *Delivery, f wire.Settle) error
 		return k.err
 	case k.epoch != d.epoch:
 		return streamGone()
-	case v == wire.Withdraw && !k.withdraws:
-		return cannotWithdraw()
 	case d.verb == wire.Withdraw: // the next delivery of the message has the same offset and attempt
 		return &wire.Error{Code: wire.StaleSettle, Detail: "The delivery was withdrawn"}
 	case d.verb != 0 && v == wire.Withdraw:

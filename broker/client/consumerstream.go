@@ -69,11 +69,10 @@ func (k *Consumer) attach(o *opened, last *consumerStream, cause error) bool {
 	if stream, ok := o.stream.(bodystream.Pollable); ok {
 		stream.SetNonblocking()
 	}
-	k.stream, k.withdraws, k.policy = a, o.subscribed != nil, wire.Policy{}
-	if k.withdraws {
-		k.reconcileLocked(a)
-		k.restoreCreditLocked(a)
-	}
+	k.stream = a
+	k.policy = wire.Policy{}
+	k.reconcileLocked(a)
+	k.restoreCreditLocked(a)
 	if k.withdrawing {
 		k.withdrawLocked(a)
 	} else if k.cancelling {
@@ -263,7 +262,7 @@ func (k *Consumer) deliver(a *consumerStream, f *wire.Deliver) error {
 		return protocolError("more deliveries than the credit allows")
 	}
 	a.received++
-	if k.withdrawing && k.withdraws || a.manual.unwanted() {
+	if k.withdrawing || a.manual.unwanted() {
 		k.refuseLocked(a, d)
 		return nil
 	}
@@ -300,7 +299,7 @@ func (k *Consumer) settled(f *wire.Settled) error {
 		k.staleLocked(s.id(), &wire.Error{Code: wire.ConnectionLost, Detail: "The first answer to the settle was lost"})
 	case f.Code != wire.OK:
 		k.staleLocked(s.id(), &wire.Error{Code: f.Code})
-	case s.ended && k.withdraws:
+	case s.ended:
 		k.staleLocked(s.id(), &wire.Error{Code: wire.StaleSettle})
 	}
 	if f.Code != wire.StoreFailed {

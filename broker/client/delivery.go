@@ -33,7 +33,7 @@ type Delivery struct {
 	State    *State   // of a message from a Peek with States; otherwise nil
 	Details  *Details // likewise, with Details
 
-	// Poll, of a message from Receive, is what Settlement.Poll needs. It is 0 below cluster version 7.
+	// Poll, of a message from Receive, is what Settlement.Poll needs.
 	Poll uint64
 
 	lessor   *Client         // of a message from Receive

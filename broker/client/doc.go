@@ -18,7 +18,7 @@
 // connection.
 //
 // A Message can have headers, a delay and a time to live. Delivery.ReleaseAfter delays the next attempt, and
-// Delivery.Extend moves the queue's ack timeout. In a cluster that is not upgraded, these fail with wire.NeedsUpgrade.
+// Delivery.Extend moves the queue's ack timeout.
 //
 // Inventory, Export and ExportMessages read a queue for a backup.
 //

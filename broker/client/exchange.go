@@ -12,7 +12,7 @@ import (
 )
 
 // ExchangeProducer opens a producer on an exchange. Each message goes to the queues that its RoutingKey matches, and
-// Result.Copies has the result of each. It needs wire.MaintenanceVersion.
+// Result.Copies has the result of each.
 //
 // A zero Want asks each queue for its own durability. An exchange stores no sequences, so with an ID every message
 // needs its Seq, and the producer is always Shared. A message that is sent again with one of the id's latest 1,024

@@ -57,7 +57,7 @@ func (inv *Inventory) read(ctx context.Context, response *opened) error {
 }
 
 // Copies asks the leader of the queue with a uid which targets have copies of its dead messages. It needs the role
-// admin. The errors are those of Peek, and wire.NeedsUpgrade from a node of an older release.
+// admin. The errors are those of Peek.
 func (c *Client) Copies(ctx context.Context, queue string, uid uint64) (list []wire.Copies, err error) {
 	if err := checkNames(queue, ""); err != nil {
 		return nil, err
@@ -81,10 +81,7 @@ func (c *Client) Copies(ctx context.Context, queue string, uid uint64) (list []w
 	err = c.do(ctx, queue, true, func(l *link) error {
 		return l.read(ctx, &wire.OpenCopies{Queue: queue, Group: uid}, read)
 	})
-	if hasCode(err, wire.Malformed) {
-		return nil, olderNode()
-	}
-	return list, err
+	return list, unlessOlder(err)
 }
 
 // read sends a request, and lets f read the response.
@@ -120,11 +117,11 @@ func (c *Client) Export(ctx context.Context, queue string, o ExportOptions,
 type Exported struct {
 	Offset   uint64
 	Length   int64  // of the body, in bytes
-	Attempts uint64 // deliveries so far; 0 from a node of an older release
+	Attempts uint64 // deliveries so far
 	Headers  wire.Headers
 	State
-	// Backup is what a restore needs beside the other fields. It is nil from a node of an older release, and for a
-	// message without headers, attempts and State.
+	// Backup is what a restore needs beside the other fields. It is nil for a message without headers,
+	// attempts and State.
 	Backup *wire.BackupInfo
 }
 
@@ -160,18 +157,13 @@ func (c *Client) export(ctx context.Context, queue string, o ExportOptions, all 
 	}
 	return c.do(ctx, queue, false, func(l *link) error {
 		stopped = nil
-		err := l.withFallback(all, func(newer bool) error {
-			request := &wire.OpenExport{Queue: queue, Group: o.UID, From: o.From, End: o.End}
-			if !newer {
-				return l.read(ctx, request, read)
-			}
-			if err := l.read(ctx, (*wire.OpenBackup)(request), read); !hasCode(err, wire.Malformed) {
-				return err
-			}
-			request.From = o.From
-			return l.read(ctx, (*wire.OpenExportAll)(request), read)
-		})
-		return cmp.Or(stopped, err)
+		request := &wire.OpenExport{Queue: queue, Group: o.UID, From: o.From, End: o.End}
+		var first wire.Frame = request
+		if all {
+			first = (*wire.OpenBackup)(request)
+		}
+		err := l.read(ctx, first, read)
+		return cmp.Or(stopped, unlessOlder(err))
 	})
 }
 

@@ -113,7 +113,7 @@ func (l *link) reportsDownSoon(ctx context.Context, silent *link) bool {
 }
 
 // reportsDown waits for l's node to report that the node of silent is down. It returns false when ctx ends, and at any
-// other answer, such as the error of an older node. Its stream is one of the spare slots.
+// other answer. Its stream is one of the spare slots.
 func (l *link) reportsDown(ctx context.Context, silent *link) bool {
 	stream, err := l.conn.OpenStreamSync(ctx)
 	if err != nil {

@@ -117,14 +117,6 @@ func (c *Client) persist(ctx context.Context, request func() error) error {
 	}
 }
 
-// unlessOlder explains the refusal of a first frame by a node that does not know it.
-func unlessOlder(err error) error {
-	if hasCode(err, wire.Malformed) {
-		return olderNode()
-	}
-	return err
-}
-
 // checkReader rejects names and numbers that no frame can carry.
 func checkReader(queue, name string, numbers ...uint64) error {
 	if len(name) > wire.IDMax {

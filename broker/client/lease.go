@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"weida/broker/wire"
-	"weida/internal/cluster/feature"
 	"weida/internal/host/wait"
 )
 
@@ -52,7 +51,7 @@ func (d *Delivery) Receipt() Receipt { return Receipt{d.Offset, d.Attempt, d.Ter
 // wait for the result. Messages that the caller does not take, because it ends the iteration or ctx ends, are
 // withdrawn before the iteration returns, and use up no attempt. That takes at most 5 s after ctx has ended.
 //
-// An error ends the iteration: one of Client.Consumer, wire.OutOfRange, wire.NeedsUpgrade or a *LostError.
+// An error ends the iteration: one of Client.Consumer, wire.OutOfRange or a *LostError.
 func (c *Client) Receive(ctx context.Context, queue string, o ReceiveOptions) iter.Seq2[*Delivery, error] {
 	return func(yield func(*Delivery, error) bool) {
 		open, err := o.frame(queue)
@@ -61,7 +60,7 @@ func (c *Client) Receive(ctx context.Context, queue string, o ReceiveOptions) it
 			return
 		}
 		end := time.Now().Add(o.Wait)
-		open.Marks = c.hasVersion(ctx, queue, feature.Levers)
+		open.Marks = true
 		for round := 0; ; round++ {
 			open.Wait, _ = millis("wait", max(time.Until(end), 0)) // in range, like o.Wait
 			p := poll{c: c, open: open}
@@ -109,7 +108,7 @@ func (p *poll) run(ctx context.Context, yield func(*Delivery) bool) error {
 			return refused
 		}
 	}
-	if !p.done && o.subscribed != nil && (err == nil || ctx.Err() != nil || leaderMoving(err)) {
+	if !p.done && (err == nil || ctx.Err() != nil || leaderMoving(err)) {
 		p.withdraw(ctx, closeTimeout)
 	}
 	return err
@@ -157,9 +156,9 @@ func (p *poll) read(ctx context.Context, o *opened, yield func(*Delivery) bool) 
 			p.seen = append(p.seen, f.Offset)
 			p.done = uint64(len(p.seen)) == p.open.Count
 			more, err := o.link.show(ctx, p.open.Queue, f, func(d *Delivery) bool {
-				if d.lessor, d.group = p.c, group; o.subscribed != nil {
-					d.Poll = p.open.Token
-				}
+				d.lessor = p.c
+				d.group = group
+				d.Poll = p.open.Token
 				d.seen = seen != nil && seen.Offset == d.Offset
 				return yield(d)
 			})
@@ -182,7 +181,7 @@ type Settlement struct {
 	// and a receipt from before a restore is stale.
 	Poll uint64
 	// Error, with wire.Release or wire.Reject, says why the work has failed. Its first 256 bytes become the header
-	// wire.HeaderError if the message dies. It is left out below cluster version 8.
+	// wire.HeaderError if the message dies.
 	Error string
 }
 
@@ -197,7 +196,7 @@ func (s Settlement) frame() (wire.Frame, error) {
 	case s.Error != "" && s.Verb != wire.Release && s.Verb != wire.Reject:
 		return nil, outOfRange("Only a release or a reject can have an error")
 	case s.Verb == wire.Withdraw && s.Poll == 0:
-		return nil, cannotWithdraw()
+		return nil, outOfRange("A withdrawal needs the delivery's Poll")
 	case s.Verb == wire.Withdraw:
 		return &wire.Settle{Offset: s.Offset, Attempt: s.Attempt, Term: s.Term, Verb: s.Verb, Poll: s.Poll}, nil
 	case s.Extend != 0:
@@ -211,7 +210,7 @@ func (s Settlement) frame() (wire.Frame, error) {
 // Settle settles or extends deliveries that Receive leased to this client's identity. It returns one code for each
 // settlement, in order: wire.OK once it is stored at the queue's durability, or wire.StaleSettle if the delivery has
 // timed out, was settled in another way, or is not this identity's. A settlement that repeats one of the last minute
-// is wire.OK again, from cluster version 7 on. Settle itself repeats those whose answer is lost with the leader.
+// is wire.OK again. Settle itself repeats those whose answer is lost with the leader.
 //
 // An error without codes means that nothing was changed; it is one of Receive. An error with codes means that the
 // stream ended early. The settlements whose effect is unknown then have wire.ConnectionLost, and are safe to repeat.
@@ -264,17 +263,15 @@ func (c *Client) settleOnce(ctx context.Context, queue string, settlements []Set
 		return nil, err
 	}
 	frames := make(map[uint64][]byte) // by the uid in the receipt
-	namesPolls := slices.ContainsFunc(settlements, func(s Settlement) bool { return s.Poll != 0 }) &&
-		c.hasVersion(ctx, queue, feature.PollsInSettles)
 	for _, s := range settlements {
 		f, err := s.frame()
 		if err != nil {
 			return nil, err
 		}
 		if settle, ok := f.(*wire.Settle); ok {
-			settle.Error = c.failureText(ctx, queue, settle.Error)
+			settle.Error = failureText(settle.Error)
 		}
-		if s.Poll != 0 && s.Verb != wire.Withdraw && namesPolls {
+		if s.Poll != 0 && s.Verb != wire.Withdraw {
 			frames[s.Group] = wire.Append(frames[s.Group], &wire.OfPoll{Token: s.Poll})
 		}
 		frames[s.Group] = wire.Append(frames[s.Group], f)

@@ -32,10 +32,6 @@ type link struct {
 	channels      *channel.Mux     // nil if the link opens streams instead of channels
 	channelStream transport.Stream // carries them
 
-	noInstances atomic.Bool // the node does not know OPEN_INSTANCE
-	noDelivery  atomic.Bool // the node does not know the frames of wire.DeliveryVersion
-	noResume    atomic.Bool // the node does not know the frames of wire.MaintenanceVersion
-
 	listed     context.Context // ends when the node has listed the members, or will not
 	markListed context.CancelFunc
 

@@ -31,11 +31,10 @@ func (c *confirmations) lostToPowerCut(next uint64, before, now wire.Evidence) b
 }
 
 // acceptLoss reports whether the producer goes on although the queue lacks confirmed sequences from next on. The queue
-// has checked that this producer still holds its id. An older cluster may not have, and reports no loss.
+// has checked that this producer still holds its id.
 func (p *Producer) acceptLoss(next uint64, offer wire.Evidence) bool {
 	c := &p.confirmed
-	if p.o.StopAtLoss || !c.lostToPowerCut(next, p.offer, offer) ||
-		p.c.requireVersion(p.ctx, p.queue, wire.WrittenVersion, p.o.Patience) != nil {
+	if p.o.StopAtLoss || !c.lostToPowerCut(next, p.offer, offer) {
 		return false
 	}
 	next = max(next, 1)

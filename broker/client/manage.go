@@ -37,10 +37,10 @@ func (c *Client) Unsubscribe(ctx context.Context, queue, id string) error {
 	return c.done(ctx, queue, id, &wire.Unsubscribe{Queue: queue, Subscription: id})
 }
 
-// Retire deletes a producer id, which frees a slot for another id. From cluster version 5 on, a message that is resent
-// under the id is refused with wire.SequenceRetired, and a new producer of the id continues at its next sequence. Below
-// that version the id starts again at 1. Retire is safe to repeat, and succeeds if there is no such producer. The
-// errors are those of Purge, and wire.ProducerOwned if the id belongs to another identity.
+// Retire deletes a producer id, which frees a slot for another id. A message that is resent under the id is refused
+// with wire.SequenceRetired, and a new producer of the id continues at its next sequence. Retire is safe to repeat, and
+// succeeds if there is no such producer. The errors are those of Purge, and wire.ProducerOwned if the id belongs to
+// another identity.
 func (c *Client) Retire(ctx context.Context, queue, producer string) error {
 	return c.done(ctx, queue, producer, &wire.Retire{Queue: queue, Producer: producer})
 }

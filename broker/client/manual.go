@@ -41,7 +41,7 @@ func (k *Consumer) allowLocked(total uint64) {
 		return
 	}
 	exceeds := a.manual.lowering() || max(a.manual.asked, a.received) > k.wantedLocked(a)
-	if lowered && exceeds && k.withdraws && !k.withdrawing {
+	if lowered && exceeds && !k.withdrawing {
 		k.refuseUntakenLocked(a)
 	}
 	k.grantLocked(a, 0)
@@ -95,11 +95,9 @@ func (k *Consumer) Pause(ctx context.Context) error {
 	}
 	k.allowed = 0
 	var asked *consumerStream
-	err := waitFor(ctx, k.changed, &k.err, func() bool {
+	return waitFor(ctx, k.changed, &k.err, func() bool {
 		a := k.stream
 		switch {
-		case !k.withdraws:
-			return true
 		case a == nil || k.err != nil:
 			return false
 		case k.withdrawing:
@@ -110,10 +108,6 @@ func (k *Consumer) Pause(ctx context.Context) error {
 		}
 		return !a.manual.unwanted() && len(k.settling) == 0
 	})
-	if err == nil && !k.withdraws {
-		return cannotWithdraw()
-	}
-	return err
 }
 
 // refuseUntakenLocked takes back the credit, and withdraws all deliveries that the application has not taken.
@@ -199,8 +193,7 @@ func (k *Consumer) drained(a *consumerStream, f *wire.Drained) error {
 // Pull takes one message if the queue has one for this consumer now, and otherwise returns nil. ready is the number of
 // messages that remain ready. Read a large body before the next call. Close the consumer after an error.
 //
-// Pull needs ConsumerOptions.Manual, and replaces Allow and Deliveries. The errors are those of Deliveries, ctx's, and
-// wire.NeedsUpgrade in a cluster that is not upgraded.
+// Pull needs ConsumerOptions.Manual, and replaces Allow and Deliveries. The errors are those of Deliveries and ctx's.
 func (k *Consumer) Pull(ctx context.Context) (d *Delivery, ready uint64, err error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -223,8 +216,6 @@ func (k *Consumer) Pull(ctx context.Context) (d *Delivery, ready uint64, err err
 			return nil, 0, k.err
 		case ctx.Err() != nil:
 			return nil, 0, ctx.Err()
-		case !k.withdraws:
-			return nil, 0, cannotWithdraw()
 		case a == nil:
 		case a != asked:
 			asked = a

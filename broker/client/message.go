@@ -30,28 +30,26 @@ type Message struct {
 	// Delay is how long after its publish the message is first delivered. The maximum is ten years.
 	Delay time.Duration
 	// TTL is how long after its publish the message expires, unless the queue's ttl is shorter. Zero means only the
-	// queue's. The maximum is ten years. Below cluster version 8, both have a maximum of 365 days.
+	// queue's. The maximum is ten years.
 	TTL time.Duration
 	// Low, if not 0, is sent in place of the producer's lowest unresolved sequence. The queue keeps recognizing repeats
 	// of the sequences from Low on, also by a later producer of the id. It must not be above the message's sequence.
 	Low uint64
-	// Restored, if not nil, makes this a message from a backup. It is copied. That needs the role admin and
-	// wire.MaintenanceVersion.
+	// Restored, if not nil, makes this a message from a backup. It is copied. That needs the role admin.
 	Restored *wire.Restored
-	// CopiedTo, of a restored dead message, has the rising uids of the targets that have it already. It needs cluster
-	// version 9 and ProducerOptions.StopAtFailure.
+	// CopiedTo, of a restored dead message, has the rising uids of the targets that have it already. It needs
+	// ProducerOptions.StopAtFailure.
 	CopiedTo []uint64
 	// Place, of a restored message, is its place in the history, or nil. It needs what CopiedTo needs.
 	Place *wire.RestoredPlace
 	// IdempotencyKey, if not empty, has 1 to 255 visible ASCII characters. While the queue remembers the key, it does not
 	// store another message of this client with it. A repeat gets the first one's offset; one with another body or other
 	// headers is refused with wire.KeyConflict. The client therefore sends the message again if its outcome is unknown.
-	// The key needs wire.MaintenanceVersion, and raises a Want of accepted to stored:written.
+	// The key raises a Want of accepted to stored:written.
 	IdempotencyKey string
-	// Priority is at most 31 below cluster version 8. A queue delivers its ready messages of the highest priority first. A
-	// priority above 0 is stored as a header, and needs wire.MaintenanceVersion.
+	// Priority orders the ready messages of a queue, the highest first. A priority above 0 is stored as a header.
 	Priority uint8
-	// Group names the message's group, in at most 255 bytes. It is stored as a header, and needs cluster version 8. A
+	// Group names the message's group, in at most 255 bytes. It is stored as a header. A
 	// queue without delivery.groupConcurrency refuses the message with wire.BadGroup, unless an exchange routes it there.
 	Group string
 	// RoutingKey selects the queues of a message to an exchange. It has at most 255 bytes, and is stored as a header.

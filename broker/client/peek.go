@@ -14,7 +14,7 @@ type PeekOptions struct {
 	From   uint64 // lowest offset
 	Count  uint64 // the most messages to return; no limit if zero
 	States bool   // set each Delivery's State
-	// Details sets each Delivery's State and Details. Details stays nil at a node of an earlier release.
+	// Details sets each Delivery's State and Details.
 	Details bool
 }
 
@@ -73,23 +73,18 @@ func (c *Client) Peek(ctx context.Context, queue string, o PeekOptions) iter.Seq
 		if left == 0 {
 			left = ^uint64(0)
 		}
+		request := wire.TypeOpenPeek
+		if o.Details {
+			request = wire.TypeOpenPeekDetails
+		} else if o.States {
+			request = wire.TypeOpenPeekAll
+		}
 		for left > 0 {
 			page := &peek{queue: queue, from: from, count: min(left, peekPage), states: o.States || o.Details}
 			var end *wire.PeekEnd
 			err := c.do(ctx, queue, true, func(l *link) (err error) {
-				if o.Details {
-					if end, err = page.run(ctx, l, wire.TypeOpenPeekDetails, yield); !hasCode(err, wire.Malformed) {
-						return err
-					}
-				}
-				return l.withFallback(page.states, func(newer bool) (err error) {
-					request := wire.TypeOpenPeek
-					if newer {
-						request = wire.TypeOpenPeekAll
-					}
-					end, err = page.run(ctx, l, request, yield)
-					return err
-				})
+				end, err = page.run(ctx, l, request, yield)
+				return unlessOlder(err)
 			})
 			switch {
 			case err != nil:

@@ -25,7 +25,7 @@ type ProducerOptions struct {
 	ID string
 	// Shared lets several producers use ID at the same time; they end only a producer that is not shared. Each message
 	// needs its Seq and Low. Sequences may repeat and come in any order: one that is not above the last waits for the
-	// earlier results. A refusal then says only that this attempt stored nothing. It needs cluster version 5.
+	// earlier results. A refusal then says only that this attempt stored nothing.
 	Shared bool
 	// UID, if not 0, binds the producer to the queue with that uid. A later queue of the same name gives
 	// wire.QueueDeleted, also after a reconnect.
@@ -50,7 +50,7 @@ type ProducerOptions struct {
 	StopAtLoss bool
 	// StopAtFailure keeps later messages from overtaking one that is refused or indeterminate. Those in flight behind a
 	// refused one are refused too, and Send then returns an error with the same code. wire.NotOffered stops nothing. With
-	// an exchange, or below cluster version 9, the producer sends one message at a time.
+	// an exchange, the producer sends one message at a time.
 	StopAtFailure bool
 }
 
@@ -92,8 +92,7 @@ type Producer struct {
 	small []byte        // guarded by order; buffer for a small body
 	piece []byte        // guarded by order; buffer for copying a large body
 
-	queueStops bool                       // the queue carries out StopAtFailure
-	stopped    atomic.Pointer[wire.Error] // by StopAtFailure
+	stopped atomic.Pointer[wire.Error] // by StopAtFailure
 
 	confirmed confirmations
 	codec     atomic.Uint32 // the queue's wire.Codec, as the node has named it last
@@ -138,12 +137,9 @@ func (c *Client) openProducer(ctx context.Context, to destination, o ProducerOpt
 	p := &Producer{c: c, queue: to.name, exchange: to.exchange, o: o, cautious: cautious, order: make(chan struct{}, 1)}
 	p.instance = newInstance()
 	if o.Shared && !to.exchange {
-		if err := p.share(ctx, opening); err != nil {
+		if err := p.share(); err != nil {
 			return nil, err
 		}
-	}
-	if err := p.chooseStop(ctx); err != nil {
-		return nil, err
 	}
 	first, err := c.begin(ctx, to.name, opening, p.opening())
 	if err != nil {

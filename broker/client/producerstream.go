@@ -235,41 +235,10 @@ func causeOf(err error) string {
 // newInstance draws the number that distinguishes a producer from all others. It is not a secret.
 func newInstance() uint64 { return 1 + rand.Uint64N(wire.SharedInstance-1) }
 
-// negotiate opens a stream. An older node refuses a newer first frame as malformed, and is then sent an older one.
+// negotiate opens a stream, and explains the refusal of a node that does not know its first frame.
 func (l *link) negotiate(ctx context.Context, first wire.Frame) (*opened, error) {
-	switch open := first.(type) {
-	case *wire.OpenConsumer:
-		return l.openConsumer(ctx, *open)
-	case *wire.OpenReceive:
-		return l.openPoll(ctx, *open)
-	case *wire.OpenLeases, *wire.WithdrawPoll, *wire.OpenExchange, *wire.OpenReader:
-		return l.openNewer(ctx, first)
-	}
-	open, ok := first.(*wire.OpenProducer)
-	if ok && open.Compresses {
-		return l.openResumable(ctx, open, func() (*opened, error) {
-			older := *open
-			older.Compresses = false
-			if older.Producer == "" { // the older frames have an instance only with an id
-				older.Instance, older.Resume = 0, 0
-			}
-			return l.negotiate(ctx, &older)
-		})
-	}
-	if ok && open.Group != 0 {
-		return l.openNewer(ctx, first)
-	}
-	if !ok || open.Instance == 0 {
-		return l.open(ctx, first)
-	}
-	if !l.noInstances.Load() {
-		o, err := l.open(ctx, first)
-		if !hasCode(err, wire.Malformed) {
-			return o, err
-		}
-		l.noInstances.Store(!l.single) // a forwarded stream may have been refused by a leader that is replaced later
-	}
-	return l.open(ctx, &wire.OpenProducer{Queue: open.Queue, Producer: open.Producer, Want: open.Want})
+	o, err := l.open(ctx, first)
+	return o, unlessOlder(err)
 }
 
 // isFencedOrDenied reports whether a newer producer has taken the id, or the client has lost its permission. The broker
@@ -279,8 +248,7 @@ func isFencedOrDenied(err error) bool {
 	return !errors.As(err, &lost) && hasCode(err, wire.ProducerFenced, wire.NotAllowed)
 }
 
-// overtaken reports whether the queue's next sequence shows messages from another producer with the same id. An older
-// node gives no other sign of that producer.
+// overtaken reports whether the queue's next sequence shows messages from another producer with the same id.
 func (p *Producer) overtaken(next uint64) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -4,19 +4,14 @@ import (
 	"context"
 
 	"weida/broker/wire"
-	"weida/internal/cluster/feature"
 )
 
-// QueueInfo returns a queue's spec and counts. It needs the publish permission. Below cluster version 10, the error is
-// wire.NeedsUpgrade.
+// QueueInfo returns a queue's spec and counts. It needs the publish permission.
 func (c *Client) QueueInfo(ctx context.Context, queue string) (info wire.QueueInfo, err error) {
 	if err := checkReader(queue, ""); err != nil {
 		return info, err
 	}
 	err = c.persist(ctx, func() error {
-		if err := c.requireVersion(ctx, queue, feature.AskQueue, 0); err != nil {
-			return err
-		}
 		f, err := c.request(ctx, queue, true, &wire.AskQueue{Queue: queue})
 		if err != nil {
 			return err
@@ -28,5 +23,5 @@ func (c *Client) QueueInfo(ctx context.Context, queue string) (info wire.QueueIn
 		info = *answer
 		return nil
 	})
-	return info, err
+	return info, unlessOlder(err)
 }

@@ -3,7 +3,6 @@ package client
 import (
 	"errors"
 	"io"
-	"strings"
 	"time"
 
 	"weida/broker/wire"
@@ -134,9 +133,6 @@ func (p *Producer) refused(f *wire.Refused, u *slot) Result {
 	}
 	if u.doubt != wire.OK && !p.rulesOutEarlierAttempts(f.Code) {
 		return Result{Outcome: Indeterminate, Err: &wire.Error{Code: u.doubt, Detail: refusedAgain(f.Code, detail)}}
-	}
-	if f.Code == wire.NotOffered && u.attrs.size() > 0 && strings.HasPrefix(detail, "Headers") {
-		return Result{Outcome: Refused, Err: olderNode()}
 	}
 	return Result{Outcome: Refused, Err: &wire.Error{Code: f.Code, Detail: detail}}
 }

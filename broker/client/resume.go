@@ -18,8 +18,7 @@ func (k *Consumer) detach(a *consumerStream, cause error) bool {
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	resumable := a.subscribed != nil && k.token != 0
-	if k.ending || !resumable && !k.mayStartOverLocked(cause) || resumable && !interrupted(cause) {
+	if k.ending || k.token == 0 || !interrupted(cause) {
 		return false
 	}
 	k.stream = nil
@@ -27,12 +26,6 @@ func (k *Consumer) detach(a *consumerStream, cause error) bool {
 	k.settling = slices.DeleteFunc(k.settling, func(s pendingSettle) bool { return !s.outlivesStream() })
 	for i := range k.settling {
 		k.settling[i].repeat = true
-	}
-	if !resumable {
-		k.startOverLocked(cause)
-	}
-	if !resumable && k.token != 0 { // the old token may still resume an earlier stream, whose deliveries were given up
-		k.token = newInstance()
 	}
 	k.changed.Broadcast()
 	return true
@@ -42,18 +35,6 @@ func (k *Consumer) detach(a *consumerStream, cause error) bool {
 func interrupted(cause error) bool {
 	_, lost := errors.AsType[*LostError](cause)
 	return lost || isStopping(cause) || leaderLost(cause)
-}
-
-// mayStartOverLocked reports whether ConsumerOptions.Patience allows a new stream that has none of the open deliveries
-// of one that ended with cause.
-func (k *Consumer) mayStartOverLocked(cause error) bool {
-	switch {
-	case k.o.Patience < 0:
-		return false
-	case k.o.Subscription != "":
-		return interrupted(cause)
-	}
-	return leaderLost(cause) && k.mayRepeatLocked()
 }
 
 // mayRepeatLocked reports whether the consumer may go on although the application could get a message twice.
@@ -76,8 +57,8 @@ func (k *Consumer) startOverLocked(cause error) {
 // were lost and the application must learn of that.
 func (k *Consumer) resumeLocked(a, last *consumerStream, cause error) bool {
 	// A queue with one replica delivers before it flushes, so a power cut can take back deliveries.
-	kept := a.subscribed != nil && a.subscribed.Resumed && a.received >= last.received
-	if !kept && last.subscribed != nil {
+	kept := a.subscribed.Resumed && a.received >= last.received
+	if !kept {
 		if !k.mayRepeatLocked() {
 			return false
 		}
@@ -135,20 +116,16 @@ func (k *Consumer) reconcileLocked(a *consumerStream) {
 // attempt, and waits until the broker has done that. Deliveries then ends. The deliveries that the application has
 // taken stay open until it settles them or calls Close.
 //
-// Close withdraws too, so Withdraw is for an application that needs time to finish its work. The error is ctx's, the
-// reason why the consumer ended, or wire.NeedsUpgrade in a cluster that is not upgraded.
+// Close withdraws too, so Withdraw is for an application that needs time to finish its work. The error is ctx's, or the
+// reason why the consumer ended.
 func (k *Consumer) Withdraw(ctx context.Context) error {
 	k.beginWithdraw()
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	err := waitFor(ctx, k.changed, &k.err, func() bool {
+	return waitFor(ctx, k.changed, &k.err, func() bool {
 		a := k.stream
-		return !k.withdraws || a != nil && a.withdrawn && len(k.settling) == 0
+		return a != nil && a.withdrawn && len(k.settling) == 0
 	})
-	if err == nil && !k.withdraws {
-		return cannotWithdraw()
-	}
-	return err
 }
 
 // beginWithdraw is Withdraw without the wait.
@@ -162,15 +139,8 @@ func (k *Consumer) beginWithdraw() {
 	k.wakeLocked()
 }
 
-func cannotWithdraw() error {
-	return &wire.Error{Code: wire.NeedsUpgrade, Detail: "The message was delivered below cluster version 7"}
-}
-
 // withdrawLocked takes back the credit of a stream, and withdraws the deliveries that wait in ready.
 func (k *Consumer) withdrawLocked(a *consumerStream) {
-	if a.subscribed == nil {
-		return
-	}
 	a.buf = wire.Append(a.buf, &wire.WithdrawCredit{})
 	k.writeNowLocked(a)
 	for _, d := range k.ready {

@@ -43,7 +43,7 @@ func (k *Consumer) holds(d *Delivery) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	_, held := k.held[d.id()]
-	return held && d.epoch == k.epoch && k.withdraws
+	return held && d.epoch == k.epoch
 }
 
 // peekBody opens the body of d's message and skips n bytes of it. The body can be read until ctx ends.

@@ -112,7 +112,7 @@ func (c *Client) acceptRedirect(queue string, to *wire.Redirect) (nodeAt, error)
 		if c.o.Members == nil {
 			return nodeAt{}, &wire.Error{Code: wire.Untrusted, Detail: fmt.Sprintf("The node is %v at %s", at.node, at.addr)}
 		}
-		c.o.Members.Learn(0, []Member{{at.node, at.addr}}) // the list may be on its way, and an older node sends none
+		c.o.Members.Learn(0, []Member{{at.node, at.addr}}) // the list may be on its way
 	}
 	if known := c.leaders.learn(queue, at, to.Term); to.Term > 0 && to.Term < known {
 		return nodeAt{}, &wire.Error{Code: wire.LedElsewhere, Detail: fmt.Sprintf(

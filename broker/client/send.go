@@ -13,7 +13,7 @@ import (
 //
 // The error is ErrClosed, ctx's error, the reason why the producer ended (such as a *LostError or
 // wire.ProducerFenced), or a *wire.Error for an invalid message (wire.NoLevel, wire.BadSequence, wire.SequenceRetired,
-// wire.BadHeaders, wire.HeadersTooLarge, wire.OutOfRange, wire.BadKey, wire.NeedsUpgrade).
+// wire.BadHeaders, wire.HeadersTooLarge, wire.OutOfRange, wire.BadKey).
 func (p *Producer) Send(ctx context.Context, m Message, done func(Result)) error {
 	if done == nil {
 		done = func(Result) {}
@@ -34,7 +34,7 @@ func (p *Producer) send(ctx context.Context, m Message, done func(Result)) (uint
 	if p.o.Shared && !p.exchange && (m.Seq == 0 || m.Low == 0) {
 		return 0, &wire.Error{Code: wire.BadSequence, Detail: "A message of a shared producer needs Seq and Low"}
 	}
-	attrs, err := p.attributesOf(ctx, &m)
+	attrs, err := p.attributesOf(&m)
 	if err != nil {
 		return 0, err
 	}
@@ -206,7 +206,7 @@ func (p *Producer) appendLocked(s *producerStream, out []byte, u *slot) []byte {
 	if p.exchange {
 		p.frame.Low = 0 // the queues keep their whole window, so that the caller can complete a partial message
 	}
-	p.frame.InOrder = p.queueStops
+	p.frame.InOrder = p.queueStops()
 	u.attrs.apply(&p.frame)
 	out = wire.Append(out, &p.frame)
 	p.frame.Body, p.frame.Headers = nil, nil

@@ -17,7 +17,7 @@ func (d *Delivery) Accept(ctx context.Context) error { return d.settle(ctx, wire
 func (d *Delivery) Release(ctx context.Context) error { return d.settle(ctx, wire.Release, 0, "") }
 
 // ReleaseAfter is Release with a delay of at most 365 days in place of the queue's backoff. With a delay of zero it is
-// Release. After wire.NeedsUpgrade or wire.OutOfRange the delivery is still unsettled.
+// Release. After wire.OutOfRange the delivery is still unsettled.
 func (d *Delivery) ReleaseAfter(ctx context.Context, delay time.Duration) error {
 	return d.settle(ctx, wire.Release, delay, "")
 }
@@ -26,7 +26,7 @@ func (d *Delivery) ReleaseAfter(ctx context.Context, delay time.Duration) error 
 func (d *Delivery) Reject(ctx context.Context) error { return d.settle(ctx, wire.Reject, 0, "") }
 
 // Withdraw returns a message on which the application has not begun to work. It is delivered again at once, with the
-// same attempt number. In a cluster that is not upgraded the error is wire.NeedsUpgrade, and the delivery stays open.
+// same attempt number.
 func (d *Delivery) Withdraw(ctx context.Context) error { return d.settle(ctx, wire.Withdraw, 0, "") }
 
 // Return is Withdraw for a message on which the application may have begun to work. Redelivered is true for its later
@@ -50,9 +50,9 @@ func (d *Delivery) settle(ctx context.Context, v wire.Verb, delay time.Duration,
 	case d.consumer == nil:
 		return ErrPeeked
 	}
-	f := wire.Settle{Verb: v, Error: d.consumer.c.failureText(ctx, d.Queue, failure)}
+	f := wire.Settle{Verb: v, Error: failureText(failure)}
 	if delay != 0 {
-		if f.Delay, err = d.consumer.checkDuration(ctx, "delay", delay); err != nil {
+		if f.Delay, err = millis("delay", delay); err != nil {
 			return err
 		}
 	}
@@ -70,20 +70,11 @@ func (d *Delivery) Extend(ctx context.Context, timeout time.Duration) error {
 	case d.lessor != nil:
 		return d.lessor.settleOne(ctx, d.Queue, Settlement{Receipt: d.Receipt(), Extend: timeout, Poll: d.Poll})
 	}
-	ms, err := d.consumer.checkDuration(ctx, "extension", timeout)
+	ms, err := millis("extension", timeout)
 	if err != nil {
 		return err
 	}
 	return d.consumer.extend(ctx, d, ms)
-}
-
-// checkDuration returns d in milliseconds if the consumer can send it.
-func (k *Consumer) checkDuration(ctx context.Context, what string, d time.Duration) (uint64, error) {
-	ms, err := millis(what, d)
-	if err != nil {
-		return 0, err
-	}
-	return ms, k.c.requireVersion(ctx, k.queue, wire.DeliveryVersion, k.o.Patience)
 }
 
 // streamGone returns the error for a delivery whose stream has ended.
@@ -153,7 +144,6 @@ func (k *Consumer) setPolicy(f *wire.Policy) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.policy = *f
-	k.c.noteVersion(wire.DeliveryVersion) // an older cluster has no policies
 	k.changed.Broadcast()
 }
 

@@ -2,19 +2,17 @@ package client
 
 import (
 	"context"
-	"time"
 
 	"weida/broker/wire"
 )
 
 // share makes a producer that is not open yet one of ProducerOptions.Shared.
-func (p *Producer) share(ctx context.Context, patience time.Duration) error {
+func (p *Producer) share() error {
 	if p.o.ID == "" {
 		return &wire.Error{Code: wire.BadSequence, Detail: "A shared producer needs an ID"}
 	}
 	p.instance = wire.SharedInstance
-	// An older leader would end the other producers.
-	return p.c.requireVersion(ctx, p.queue, wire.DeliveryVersion, patience)
+	return nil
 }
 
 // restartWindow waits, with mu held, until every message has its result. The next one may then have any sequence.

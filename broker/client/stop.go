@@ -1,29 +1,15 @@
 package client
 
-import (
-	"context"
-
-	"weida/broker/wire"
-	"weida/internal/cluster/feature"
-)
+import "weida/broker/wire"
 
 // This file implements ProducerOptions.StopAtFailure.
 
-// chooseStop decides who stops the later messages: the queue, or a producer that sends one message at a time.
-func (p *Producer) chooseStop(ctx context.Context) error {
-	if !p.o.StopAtFailure || p.exchange {
-		return nil
-	}
-	err := p.c.requireVersion(ctx, p.queue, feature.PublishInOrder, p.o.Patience)
-	if p.queueStops = err == nil; hasCode(err, wire.NeedsUpgrade) {
-		return nil
-	}
-	return err
-}
+// queueStops reports whether the queue stops the later messages. A producer to an exchange sends one at a time instead.
+func (p *Producer) queueStops() bool { return p.o.StopAtFailure && !p.exchange }
 
 // awaitsResult reports whether the next message has to wait for the result of the last one. The caller holds mu.
 func (p *Producer) awaitsResult() bool {
-	return p.o.StopAtFailure && !p.queueStops && p.window.count > 0
+	return p.o.StopAtFailure && p.exchange && p.window.count > 0
 }
 
 // noteFailure stops the producer if a result calls for that.

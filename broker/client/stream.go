@@ -23,8 +23,8 @@ type opened struct {
 	reader  *wire.Reader
 	answer  wire.Opened
 	codec   wire.Codec // of the COMPRESSION frame before OPENED
-	// subscribed joins the SUBSCRIBED frames before OPENED. It is nil unless the client may withdraw deliveries.
-	subscribed *wire.Subscribed
+	// subscribed joins the SUBSCRIBED frames before OPENED.
+	subscribed wire.Subscribed
 }
 
 const (
@@ -144,10 +144,9 @@ func (o *opened) handshake(first []byte) error {
 		case *wire.Compression:
 			o.codec = f.Codec
 		case *wire.Subscribed:
-			if o.subscribed != nil {
-				f.Open = append(o.subscribed.Open, f.Open...)
-			}
-			if o.subscribed = f; len(f.Open) > openMax {
+			o.subscribed.Resumed = f.Resumed
+			o.subscribed.Open = append(o.subscribed.Open, f.Open...)
+			if len(o.subscribed.Open) > openMax {
 				return protocolError("a subscription has more than %d open deliveries", openMax)
 			}
 		default:

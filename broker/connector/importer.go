@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"slices"
 	"sync"
-	"time"
 
 	"weida/broker/client"
 	"weida/broker/connector/driver"
@@ -34,7 +33,6 @@ type importer struct {
 	markers    []*partition          // see markers.go
 	reach      *Reach                // nil unless the source has asked the queues behind its exchange
 	fence      *partition            // with reach, if it has a queue
-	lowered    time.Time             // when the cluster last refused a high priority
 
 	mayReceive, mayPublish, mayAcknowledge signal
 

@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"weida/broker/connector/driver"
-	"weida/broker/wire"
 )
 
 // A marker is a producer that publishes nothing. Its registration in the queue records that a source has read a topic
@@ -83,11 +82,7 @@ func (s *importer) registered(ctx context.Context, wanted string) ([]string, err
 	if s.c.o.Producers == nil {
 		return nil, nil
 	}
-	ids, err := s.c.o.Producers(ctx)
-	if isRefusal(err, wire.NeedsUpgrade) {
-		return nil, nil
-	}
-	return ids, err
+	return s.c.o.Producers(ctx)
 }
 
 // openMarkers registers the markers of the driver's topic. They stay open, so that they do not count as idle.

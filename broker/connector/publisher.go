@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
 	"time"
 
 	"weida/broker/client"
@@ -190,32 +189,12 @@ func (s *importer) place(ctx context.Context, quiet *time.Ticker, m *imported) e
 	if err != nil {
 		return err
 	}
-	if err = s.send(ctx, p, out, func(r client.Result) { answered(p, m, r) }); err != nil {
+	if err = p.producer.Send(ctx, out, func(r client.Result) { answered(p, m, r) }); err != nil {
 		s.mu.Lock()
 		s.inFlight--
 		s.mu.Unlock()
 	}
 	return err
-}
-
-// loweredFor is how long a source lowers priorities before it asks for the cluster version again.
-const loweredFor = time.Minute
-
-// send lowers a high priority below cluster version 8, as the AMQP listener does. An older node would take it for none.
-// A message with a position stays as it is, because its repeat must be equal.
-func (s *importer) send(ctx context.Context, p *partition, out client.Message, done func(client.Result)) error {
-	if priority := out.Headers.Priority(); priority > wire.PriorityMax && p == s.plain {
-		if time.Since(s.lowered) > loweredFor {
-			out.Priority = priority // the producer then checks the version
-			err := p.producer.Send(ctx, out, done)
-			if refused, ok := errors.AsType[*wire.Error](err); !ok || refused.Code != wire.OutOfRange {
-				return err
-			}
-			s.lowered = time.Now()
-		}
-		out.Priority, out.Headers = 0, out.Headers.With(wire.HeaderPriority, strconv.Itoa(wire.PriorityMax))
-	}
-	return p.producer.Send(ctx, out, done)
 }
 
 // isRepeat settles a message whose position needs no publish. A repeat of a message in flight is acknowledged after

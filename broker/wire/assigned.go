@@ -13,8 +13,7 @@ func (*Cancel) Type() Type { return TypeCancel }
 func (*Cancel) encode(*enc) {}
 func (*Cancel) decode(*dec) {}
 
-// Finish is Cancel for a subscription that goes on counting as a consumer, so that no successor begins beside it. It
-// needs cluster version 11.
+// Finish is Cancel for a subscription that goes on counting as a consumer, so that no successor begins beside it.
 type Finish struct{}
 
 // Type is TypeFinish.

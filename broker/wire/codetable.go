@@ -90,8 +90,7 @@ var Codes = []Info{
 	},
 	{
 		HeadersTooLarge, "headers_too_large", "The message has too many headers, or they are too large.", notStored,
-		"Send at most 64 headers with 272 KiB in all, or 7 KiB below cluster version 8;" +
-			" put the rest into the body.", RetryFix,
+		"Send at most 64 headers with 272 KiB in all; put the rest into the body.", RetryFix,
 	},
 	{
 		OutOfRange, "out_of_range", "A time, a count or a length in the request is outside its range.",
@@ -151,7 +150,7 @@ var Codes = []Info{
 	{
 		Malformed, "malformed", "A frame could not be read; the stream is closed.",
 		"Messages of this stream without an answer are indeterminate.",
-		"Use a client of the same protocol version; if you already do, report a bug.", RetryNever,
+		"Upgrade the node if it is older than the client; otherwise report a bug.", RetryNever,
 	},
 	{
 		BodyMismatch, "body_mismatch", "A body's length or digest is not what was announced.", notStored,

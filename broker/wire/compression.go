@@ -1,6 +1,6 @@
 package wire
 
-// Compressed bodies need MaintenanceVersion. docs/internals/client-protocol.md has their format.
+// docs/internals/client-protocol.md has the format of compressed bodies.
 
 // Codec says how a body is compressed. Numbers are never reused.
 type Codec uint8

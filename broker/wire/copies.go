@@ -1,7 +1,6 @@
 package wire
 
-// The frames of this file tell a backup which dead messages have reached some of their targets. They need cluster
-// version 9.
+// The frames of this file tell a backup which dead messages have reached some of their targets.
 
 // CopiedToMax bounds Publish.CopiedTo.
 const CopiedToMax = 1024

@@ -69,7 +69,7 @@ func (f *Credit) decode(d *dec) { f.Limit = d.uint() }
 // Verb says how a consumer settles a delivery.
 type Verb uint8
 
-// The verbs. Withdraw returns a message that no handler has seen, and uses no attempt. It needs cluster version 7.
+// The verbs. Withdraw returns a message that no handler has seen, and uses no attempt.
 const (
 	Accept Verb = iota + 1
 	Release
@@ -102,7 +102,7 @@ type Settle struct {
 	Delay   uint64 // of a Release: milliseconds before the next delivery, in place of the queue's backoff
 	Poll    uint64 // of a Withdraw of a lease: the token of its poll
 	Seen    bool   // of a Withdraw on a consumer's stream: the application has seen the message; see Redelivery
-	Error   string // of a Release or a Reject: what the handler has reported; it needs cluster version 8
+	Error   string // of a Release or a Reject: what the handler has reported
 }
 
 // Type is TypeSettle, TypeSettleAfter, TypeSettleFailed, TypeWithdraw or TypeWithdrawSeen.

@@ -1,7 +1,5 @@
 package wire
 
-// The frames of this file need a node of cluster version 8.
-
 // OpenPeekDetails is an OpenPeekAll whose response also has a MessageDetails before each Deliver.
 type OpenPeekDetails OpenPeek
 

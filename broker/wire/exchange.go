@@ -1,7 +1,5 @@
 package wire
 
-// Exchanges need MaintenanceVersion.
-
 // The headers of a message that was published to an exchange.
 const (
 	HeaderExchange   = "weida-exchange"    // the exchange; the node sets it

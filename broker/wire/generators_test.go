@@ -205,7 +205,7 @@ func anyChannelFrame(t *rapid.T, kind wire.Type) wire.Frame {
 	return anyDeliveryFrame(t, kind)
 }
 
-// anyDeliveryFrame draws the frames of wire.DeliveryVersion.
+// anyDeliveryFrame draws the frames of leases, delays and policies.
 func anyDeliveryFrame(t *rapid.T, kind wire.Type) wire.Frame {
 	name, id := string(blob(t, wire.QueueMax, "queue")), string(blob(t, wire.IDMax, "id"))
 	headers := blob(t, wire.HeadersMax, "headers")

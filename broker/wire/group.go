@@ -2,8 +2,7 @@ package wire
 
 import "fmt"
 
-// HeaderGroup is the header that names a message's group. It takes effect in a queue with delivery.groupConcurrency,
-// from cluster version 8 on.
+// HeaderGroup is the header that names a message's group. It takes effect in a queue with delivery.groupConcurrency,.
 const HeaderGroup = "weida-group"
 
 // GroupMax is the longest name of a message group, in bytes.

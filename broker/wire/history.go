@@ -1,6 +1,6 @@
 package wire
 
-// The frames of this file read and manage a queue's history. They need cluster version 9.
+// The frames of this file read and manage a queue's history.
 
 // OpenReader starts the stream of a reader. The node answers with Opened and Reading, and then sends Record and Gap
 // frames in order of offset. Done follows the last one. The client sends only Fetch, and ends the stream.

@@ -2,8 +2,6 @@ package wire
 
 import "fmt"
 
-// Idempotency keys need MaintenanceVersion.
-
 // IdempotencyKeyMax is the longest idempotency key, in bytes.
 const IdempotencyKeyMax = 255
 

@@ -1,10 +1,12 @@
 package wire
 
-// The frames of this file need cluster version 5. Their times are in milliseconds.
+// The times of these frames are in milliseconds.
 
-// DurationMax bounds an extension, an ack timeout and the delay of a release, in milliseconds. It is 365 days. Below
-// cluster version 8, it also bounds a message's delay and time to live.
+// DurationMax bounds an extension, an ack timeout and the delay of a release, in milliseconds. It is 365 days.
 const DurationMax = 365 * 24 * 60 * 60 * 1000
+
+// LongTimeMaxMS bounds the delay and the time to live of a message, in milliseconds. It is ten years, as in RabbitMQ.
+const LongTimeMaxMS = 10 * DurationMax
 
 // Bounds of OpenReceive.
 const (
@@ -62,7 +64,7 @@ type OpenReceive struct {
 	Token      uint64 // names the poll in withdrawals; drawn at random for each poll, from 1 to InstanceMax
 	// Decompresses, with Token, lets the node deliver compressed bodies as they are stored.
 	Decompresses bool
-	// Marks, with Token, asks for a Redelivery before each delivery that needs one. It needs cluster version 9.
+	// Marks, with Token, asks for a Redelivery before each delivery that needs one.
 	Marks bool
 }
 
@@ -123,7 +125,7 @@ func (f *OpenLeases) encode(e *enc) { e.text(f.Queue); e.uint(f.Group) }
 func (f *OpenLeases) decode(d *dec) { f.Queue = d.text(QueueMax, "queue name"); f.Group = d.uint() }
 
 // OfPoll names the poll of the next request on a stream of leases. That request is stale if another poll has leased
-// the message. OfPoll has no answer, and needs cluster version 9.
+// the message. OfPoll has no answer.
 type OfPoll struct{ Token uint64 }
 
 // Type is TypeOfPoll.

@@ -24,7 +24,7 @@ type OpenProducer struct {
 // InstanceMax bounds OpenProducer.Instance.
 const InstanceMax = 1<<62 - 1
 
-// SharedInstance is the instance of producers that use one id at the same time. From cluster version 5 on, they do not
+// SharedInstance is the instance of producers that use one id at the same time. They do not
 // fence each other.
 const SharedInstance = InstanceMax
 
@@ -98,11 +98,11 @@ type OpenConsumer struct {
 	// Decompresses, with Withdraws, lets the node deliver compressed bodies as they are stored.
 	Decompresses bool
 	// DelaysAccepts, with Withdraws, lets an accept wait a few milliseconds for the queue's next entry. A Credit that does
-	// not raise the limit ends that wait. A node below cluster version 8 may refuse the flag as Malformed.
+	// not raise the limit ends that wait.
 	DelaysAccepts bool
-	// Exclusive, with Withdraws, asks to be the only consumer of the queue. It needs cluster version 8.
+	// Exclusive, with Withdraws, asks to be the only consumer of the queue.
 	Exclusive bool
-	// Window, with Withdraws, is the stream's first Fetch.Limit. Unless it is 0, it needs cluster version 9.
+	// Window, with Withdraws, is the stream's first Fetch.Limit.
 	Window uint64
 	// Priority, with a Window, makes the queue prefer this consumer to those of a lower one.
 	Priority int32
@@ -111,8 +111,7 @@ type OpenConsumer struct {
 	// HandsOver, with a Window, lets the next single active consumer begin at this one's WithdrawCredit. Otherwise it
 	// waits until this one's deliveries have ended.
 	HandsOver bool
-	// DelaysLonger, with a Window, extends the wait of DelaysAccepts to a second where that saves a busy disk a flush. It
-	// needs cluster version 10.
+	// DelaysLonger, with a Window, extends the wait of DelaysAccepts to a second where that saves a busy disk a flush.
 	DelaysLonger bool
 }
 

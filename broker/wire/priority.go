@@ -1,6 +1,6 @@
 package wire
 
-// HeaderPriority is the header that holds a message's priority, in decimal. It takes effect from MaintenanceVersion on.
+// HeaderPriority is the header that holds a message's priority, in decimal.
 const HeaderPriority = "weida-priority"
 
 // The highest priority. The lowest, and the default, is 0.

@@ -25,11 +25,11 @@ type Publish struct {
 	OriginalLength uint64
 
 	Key string // the idempotency key; "" if it has none
-	// Grouped says that the message must be refused unless the queue heeds its HeaderGroup. It needs cluster version 8.
+	// Grouped says that the message must be refused unless the queue heeds its HeaderGroup.
 	Grouped bool
 
 	// InOrder says that the message must be refused if an earlier one of its stream with InOrder was, unless that was
-	// with NotOffered. It needs cluster version 9.
+	// with NotOffered.
 	InOrder bool
 	// CopiedTo, of a restored dead message, has the uids of the targets that have their copies, in rising order. It is
 	// encoded only with InOrder, and has at most CopiedToMax.

@@ -1,6 +1,6 @@
 package wire
 
-// The frames of this file need cluster version 7, and a stream that began with OPEN_RESUMABLE.
+// The frames of this file need a stream that began with OPEN_RESUMABLE.
 
 // PullSubscription, as the subscription of an OPEN_RESUMABLE, asks for an ephemeral one that only takes single
 // messages. It does not count as a consumer of its queue.

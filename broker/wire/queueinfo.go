@@ -1,6 +1,6 @@
 package wire
 
-// AskQueue requests a QueueInfo. It needs cluster version 10.
+// AskQueue requests a QueueInfo.
 type AskQueue struct{ Queue string }
 
 // Type is TypeAskQueue.

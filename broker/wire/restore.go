@@ -8,7 +8,7 @@ package wire
 // cluster version 12, both count as 1.
 const AgeSpared = 100 * 365 * 24 * 60 * 60 * 1000
 
-// Restored is what a restored message has beside the fields of an ordinary Publish. It needs MaintenanceVersion.
+// Restored is what a restored message has beside the fields of an ordinary Publish.
 type Restored struct {
 	// Age is the milliseconds since the message's first publish. The queue's time to live counts from there.
 	Age uint64

@@ -1,8 +1,5 @@
 package wire
 
-// The frames of this file need cluster version 7. A node below that version serves OPEN_RESUMABLE and OPEN_POLL like
-// their older forms, and sends no Subscribed.
-
 // DeliveryID identifies one delivery of a message.
 type DeliveryID struct{ Offset, Attempt, Term uint64 }
 

@@ -36,7 +36,7 @@ func (f *Redirect) decode(d *dec) {
 }
 
 // Forwarded precedes the first frame of a stream that a node opens on behalf of a client. Only a node may send it.
-// With From it is a FORWARDED_FROM on the wire, which needs cluster version 8.
+// With From it is a FORWARDED_FROM on the wire.
 type Forwarded struct {
 	Client [32]byte // fingerprint of the key that the client proved to the node
 	From   string   // the address of the client

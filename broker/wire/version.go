@@ -1,19 +1,8 @@
 package wire
 
-// DeliveryVersion is the cluster version from which a client may use headers, delays, times to live and leases.
-const DeliveryVersion = 5
-
-// WrittenVersion is the cluster version from which a queue of durability written reports what a power cut may have
-// taken, and keeps its producers' registrations.
-const WrittenVersion = 6
-
-// MaintenanceVersion is the cluster version from which a consumer may withdraw deliveries and resume its subscription.
-const MaintenanceVersion = 7
-
-// AskVersion asks a node for the cluster version. A client asks before it sends a frame that an older node would take
-// for malformed in the middle of a stream.
+// AskVersion asks a node for the cluster version.
 type AskVersion struct {
-	Wanted uint64 // the node waits briefly if the cluster is about to reach this version
+	Wanted uint64 // the node ignores it
 }
 
 // Type is TypeAskVersion.

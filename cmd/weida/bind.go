@@ -123,7 +123,7 @@ func parseBindingTarget(arg string) control.Binding {
 func (r bindRun) run(ctx context.Context, a *adminclient.Client, asJSON bool) error {
 	answer, err := r.send(ctx, a)
 	if err != nil {
-		return explainOldKind(control.KindExchange, err)
+		return err
 	}
 	if r.remove {
 		r.noteMissing(ctx, a, answer)

@@ -97,7 +97,7 @@ func newClientHTTPS() *cobra.Command {
 		Use:   "https NAME",
 		Short: "write the files with which a client uses the https port",
 		Long: "Writes https.json and ca.pem into a client's folder, and a token unless the folder has one. The client's\n" +
-			"key stays. Use it for a client that is older than the https port, or to bring the list of nodes up to date.",
+			"key stays. Use it for a folder that lacks the https port, or to bring the list of nodes up to date.",
 		Example:           "  weida client https shop\n  weida client https shop --out keys/shop",
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: completeNames(control.KindClient),

@@ -131,7 +131,7 @@ func getLimits(cmd *cobra.Command, args []string, form string) error {
 	}
 	list, err := a.ClientUses(cmd.Context(), append(args, "")[0])
 	if err != nil {
-		return explainOldNode(err, "to have limits for clients")
+		return err
 	}
 	for _, node := range list.Silent {
 		fmt.Fprintf(os.Stderr, "the use of node %s is missing, because it did not answer\n", wording.Word(node))

@@ -58,7 +58,7 @@ func newCloseReader() *cobra.Command {
 	dry := cmd.Flags().Bool("dry-run", false, "show what would be closed, and change nothing")
 	return runWithAdmin(cmd, func(a *adminclient.Client, args []string, asJSON bool) error {
 		r, err := a.CloseReader(cmd.Context(), args[0], args[1], *dry)
-		return printResult(r, explainOldNode(err, "to close a reader"), asJSON, func(r *status.CloseResponse) error {
+		return printResult(r, err, asJSON, func(r *status.CloseResponse) error {
 			closed := "closed"
 			if r.DryRun {
 				closed = "would be closed"
@@ -97,7 +97,7 @@ func closeCommand(cmd *cobra.Command, what string,
 	return runWithAdmin(cmd, func(a *adminclient.Client, args []string, asJSON bool) error {
 		r, err := send(a, args, true)
 		if err != nil {
-			return explainOldNode(err, "to close a "+what)
+			return err
 		}
 		var policy control.DeliveryPolicy
 		if what == "consumer" {

@@ -66,7 +66,7 @@ func (u *defaultsUpdate) run(ctx context.Context) error {
 	for round := 0; ; round++ {
 		list, err := u.api.OutdatedQueues(ctx)
 		if err != nil {
-			return explainOldKind(control.KindQueueDefaults, err)
+			return err
 		}
 		list = slices.DeleteFunc(list, func(q control.OutdatedQueue) bool {
 			return u.refused[q.Name] || len(u.names) > 0 && !slices.Contains(u.names, q.Name)

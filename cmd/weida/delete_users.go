@@ -116,7 +116,7 @@ func (d *userDeletion) end(cmd *cobra.Command, id string) error {
 	o := adminclient.EndOptions{ID: id, Idle: d.idle, DryRun: d.dry}
 	ended, err := d.api.EndUsers(cmd.Context(), d.queue, d.kind.plural, o)
 	if err != nil {
-		return d.kind.explain(err)
+		return err
 	}
 	if len(ended) == 0 {
 		fmt.Fprintf(os.Stderr, "queue/%s has no disconnected %s that have been idle for %v\n", wording.Visible(d.queue),

@@ -29,8 +29,7 @@ func showBacklog(cmd *cobra.Command, a *adminclient.Client, it *adminclient.Reso
 	switch _, refused := errors.AsType[*adminclient.Error](err); {
 	case err == nil:
 		return printBacklog(os.Stdout, b)
-	// The queue may be gone by now. An earlier release refuses the route in one of three ways.
-	case adminclient.HasCode(err, wire.NoSuchResource, wire.BadRequest, wire.NotAllowed, wire.NeedsUpgrade):
+	case adminclient.HasCode(err, wire.NoSuchResource, wire.NotAllowed): // the queue may be gone by now
 		return nil
 	case refused:
 		fmt.Fprintln(os.Stderr, "who holds its messages is not known:", wording.Error(err))

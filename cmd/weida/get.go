@@ -192,10 +192,8 @@ func fetchAll(ctx context.Context, a *adminclient.Client, t target) (items []*ad
 			if t.all && k.Kind != control.KindQueue && adminclient.HasCode(err, wire.NotAllowed) {
 				continue // "all" is all that the key may see
 			}
-			added := k.Since > control.FirstClusterVersion
-			tooOld := added && adminclient.HasCode(err, wire.BadRequest) // the node's build lacks the kind
-			if err != nil && !(t.all && tooOld) {
-				return nil, explainOldKind(k.Kind, err)
+			if err != nil {
+				return nil, err
 			}
 			items = append(items, some...)
 		}
@@ -204,7 +202,7 @@ func fetchAll(ctx context.Context, a *adminclient.Client, t target) (items []*ad
 	worst := 0
 	for _, name := range t.names {
 		it, err := a.Get(ctx, t.kind, name)
-		if err = explainOldKind(t.kind, err); err != nil {
+		if err != nil {
 			if len(t.names) == 1 || exit.Status(err) == exit.Unreachable {
 				return items, err
 			}

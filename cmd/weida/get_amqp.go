@@ -46,7 +46,7 @@ func (l amqpList[T]) get(cmd *cobra.Command, args []string, form string) error {
 	}
 	items, nodes, err := l.fetch(cmd.Context(), a, append(args, "")[0])
 	if err != nil {
-		return explainOldNode(err, "to have an AMQP listener")
+		return err
 	}
 	for _, n := range nodes {
 		if n.Why != "" {

@@ -18,16 +18,7 @@ import (
 	"weida/internal/admin/adminclient"
 	"weida/internal/admin/status"
 	"weida/internal/admin/wording"
-	"weida/internal/cluster/kinds"
 )
-
-// explainOldKind rewords the answer to a request about a kind that the node's release lacks.
-func explainOldKind(kind control.Kind, err error) error {
-	if k := kinds.Of(kind); k.Optional() {
-		return explainOldNode(err, "for "+k.Noun+"; nothing was changed")
-	}
-	return err
-}
 
 // explainExchange adds a hint to the error for an unknown queue, if the name is that of an exchange.
 func explainExchange(cmd *cobra.Command, queue string, err error) error {
@@ -104,8 +95,8 @@ func showBindings(cmd *cobra.Command, a *adminclient.Client, items ...*adminclie
 			return err
 		}
 		to, err := a.BindingsTo(cmd.Context(), it.Kind, it.Metadata.Name)
-		// The resource may be gone by now. A node of an earlier release refuses the route in one of two ways.
-		if err != nil && !adminclient.HasCode(err, wire.NoSuchResource, wire.BadRequest, wire.NotAllowed) {
+		// The resource may be gone by now.
+		if err != nil && !adminclient.HasCode(err, wire.NoSuchResource, wire.NotAllowed) {
 			return err
 		}
 		listed := func(b status.BindingStatus) bool { // among the bindings from its source

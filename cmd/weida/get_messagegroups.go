@@ -59,7 +59,7 @@ func getMessageGroups(cmd *cobra.Command, args []string, form string) error {
 	list, err := a.MessageGroups(cmd.Context(), args[0], query)
 	switch {
 	case err != nil:
-		return userKind{plural: "message groups"}.explain(err)
+		return err
 	case len(list.Items) == 0 && len(args) == 2:
 		return exit.Errorf(exit.Refused, "queue/%s has no message of the group %q", args[0], args[1])
 	case form == "json" || form == "yaml":

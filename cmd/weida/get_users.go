@@ -38,18 +38,6 @@ func userKindOf(word string) (userKind, bool) {
 	return lists.Lookup([]userKind{subscriptionUsers, producerUsers}, named)
 }
 
-// explainOldNode replaces the refusal of a node that lacks a route. lack continues "the node is too old".
-func explainOldNode(err error, lack string) error {
-	if refused, ok := errors.AsType[*adminclient.Error](err); ok && refused.Cause == status.CauseUnknownPath {
-		return exit.Errorf(exit.Refused, "the node is too old %s; upgrade all nodes of the cluster", lack)
-	}
-	return err
-}
-
-func (k userKind) explain(err error) error {
-	return explainOldNode(err, "to list or delete "+string(k.plural)+"; nothing was changed")
-}
-
 // getUsers runs `get subscriptions` and `get producers`. args are the queue and, optionally, ids.
 func getUsers(cmd *cobra.Command, k userKind, args []string, form string) error {
 	switch {
@@ -67,7 +55,7 @@ func getUsers(cmd *cobra.Command, k userKind, args []string, form string) error 
 	}
 	list, err := a.Users(cmd.Context(), args[0], k.plural)
 	if err != nil {
-		return k.explain(err)
+		return err
 	}
 	var missing error
 	if len(args) > 1 {

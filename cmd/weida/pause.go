@@ -36,7 +36,7 @@ func newPause() *cobra.Command {
 			return err
 		}
 		r, err := a.Pause(cmd.Context(), args[0], *length)
-		return printResult(r, explainOldNode(err, "to pause a queue"), asJSON, func(r *status.PauseResponse) error {
+		return printResult(r, err, asJSON, func(r *status.PauseResponse) error {
 			printPause(r, *length)
 			return nil
 		})
@@ -70,7 +70,7 @@ func newResume() *cobra.Command {
 	}
 	return runWithAdmin(cmd, func(a *adminclient.Client, args []string, asJSON bool) error {
 		r, err := a.Resume(cmd.Context(), args[0])
-		return printResult(r, explainOldNode(err, "to pause a queue"), asJSON, func(r *status.PauseResponse) error {
+		return printResult(r, err, asJSON, func(r *status.PauseResponse) error {
 			result := "resumed"
 			if !r.WasPaused {
 				result = "was not paused"

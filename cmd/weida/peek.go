@@ -49,6 +49,6 @@ func newPeek() *cobra.Command {
 			defer search.Report(os.Stderr)
 		}
 		err = messages.Peek(cmd.Context(), remoteOf(cmd), args[0], o, search, *dir, asJSON)
-		return explainExchange(cmd, args[0], explainOldNode(err, "to search messages"))
+		return explainExchange(cmd, args[0], err)
 	})
 }

@@ -292,9 +292,6 @@ func newQuorumTransfer() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		if warning := maintenance.TransferWarning(cmd.Context(), a, &t.TransferResponse); warning != "" {
-			fmt.Fprintln(os.Stderr, "warning:", wording.Visible(warning))
-		}
 		if *wait && !*dry {
 			if err := maintenance.WaitLeader(cmd.Context(), a, t.Group, args[1], transferWait); err != nil {
 				return err

@@ -10,7 +10,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"weida/broker/control"
-	"weida/broker/wire"
 	"weida/cmd/weida/internal/exit"
 	"weida/internal/admin/adminclient"
 	"weida/internal/admin/status"
@@ -84,7 +83,7 @@ func (k *lossAcknowledgement) run(ctx context.Context, names []string) error {
 		}
 		fmt.Fprintf(os.Stderr, "queue/%s %s: %s\n", wording.Name(name), failed(err), wording.Error(err))
 		worst = exit.Worse(worst, exit.Status(err))
-		if exit.Status(err) == exit.Unreachable || adminclient.HasCode(err, wire.NeedsUpgrade) || ctx.Err() != nil {
+		if exit.Status(err) == exit.Unreachable || ctx.Err() != nil {
 			break // the others would fail too
 		}
 	}

@@ -70,7 +70,7 @@ func getReaders(cmd *cobra.Command, args []string, form string) error {
 	return err
 }
 
-// readerDetails returns nothing if the admin API does not answer, or is too old. Listing readers does not need it.
+// readerDetails returns nothing if the admin API does not answer. Listing readers does not need it.
 func readerDetails(cmd *cobra.Command, queue string) *status.ReaderDetails {
 	ctx, cancel := context.WithTimeout(cmd.Context(), remote.LookupTimeout)
 	defer cancel()

@@ -122,7 +122,7 @@ func selectionCommand(cmd *cobra.Command, to *string, allowDrops *bool) *cobra.C
 			if err == nil {
 				r.DryRun = *dry
 			}
-			return printResult(r, explainOldNode(err, "to "+cmd.Name()+" messages"), asJSON, printSelection)
+			return printResult(r, err, asJSON, printSelection)
 		}
 		if err := terminal.Confirm(*yes, selectionQuestion(r)); err != nil {
 			return err

@@ -43,7 +43,7 @@ func (r *resultPrinter) print(k control.Kind, name, result string, it *adminclie
 	if it != nil {
 		line.Resource = it.JSON
 	}
-	if err = explainOldKind(k, err); err != nil {
+	if err != nil {
 		line.Result, line.Code, line.Detail = failed(err), codeOf(err), err.Error()
 		if refused, ok := errors.AsType[*adminclient.Error](err); ok {
 			line.Detail = refused.Message

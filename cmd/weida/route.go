@@ -38,7 +38,7 @@ func newRoute() *cobra.Command {
 			return err
 		}
 		route, err := a.RouteHeaders(cmd.Context(), exchange, key, headers)
-		return printResult(route, explainOldKind(control.KindExchange, wording.AsRead(err)), asJSON, printRoute)
+		return printResult(route, wording.AsRead(err), asJSON, printRoute)
 	})
 }
 

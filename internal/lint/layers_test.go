@@ -82,7 +82,7 @@ var layerTable = []layer{
 		"", system,
 	},
 	{"internal/cluster/kinds", "broker/control", "", system},
-	{"internal/rabbitspec", "broker/control internal/protocol/routing", "", system},
+	{"internal/rabbitspec", "broker/control broker/wire internal/protocol/routing", "", system},
 	{"internal/rabbitspec/header", "", "", system},
 	{"broker/wire", "broker/wire", "github.com/quic-go/quic-go/quicvarint", system},
 	{"internal/protocol/retry", "broker/wire", "", system},

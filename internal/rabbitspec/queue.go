@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"weida/broker/control"
-	"weida/internal/cluster/feature"
+	"weida/broker/wire"
 )
 
 // The arguments that others depend on, and the values of Overflow with which a full queue refuses messages.
@@ -30,7 +30,7 @@ const (
 type Queue struct {
 	Durable, AutoDelete, Exclusive bool
 	Arguments                      Arguments
-	// Version8 asks for the spec that cluster version 8 gives the declare.
+	// Version8 asks for the spec that cluster version 8 has stored for the declare. Compare accepts such a queue.
 	Version8 bool
 	// AllPriorities asks for a queue with all priorities, whatever x-max-priority says.
 	AllPriorities bool
@@ -114,7 +114,7 @@ var version8Rules = map[string]rule{
 	"x-message-ttl":      messageTTL,
 	"x-max-length":       maxLength,
 	"x-max-length-bytes": maxLengthBytes,
-	Overflow:             oneOf("the cluster is below version 9", dropHead, RejectPublish),
+	Overflow:             oneOf("only Compare uses this rule", dropHead, RejectPublish),
 	deadLetterStrategy:   ignored(strategy),
 }
 
@@ -371,7 +371,7 @@ func milliseconds(least int64, field func(*control.QueueSpec) *control.Duration)
 	set := func(s *control.QueueSpec, n int64) {
 		*field(s) = control.Duration(max(time.Duration(n)*time.Millisecond, control.DelayMin))
 	}
-	return rule{least: least, most: feature.LongTimeMaxMS, set: set, show: func(s *control.QueueSpec) string {
+	return rule{least: least, most: wire.LongTimeMaxMS, set: set, show: func(s *control.QueueSpec) string {
 		if *field(s) == 0 {
 			return unset
 		}

@@ -1,5 +1,5 @@
 // Package rabbitspec translates RabbitMQ's virtual hosts, flags and arguments to specs, and compares a declare with the
-// spec that a resource has. It does no I/O. Its specs are for the newest cluster version by default.
+// spec that a resource has. It does no I/O.
 package rabbitspec
 
 import (

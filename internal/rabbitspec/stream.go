@@ -2,13 +2,12 @@ package rabbitspec
 
 import (
 	"errors"
-	"fmt"
 	"maps"
 	"math"
 	"slices"
 
 	"weida/broker/control"
-	"weida/internal/cluster/feature"
+	"weida/broker/wire"
 )
 
 // Stream is the value of QueueType for a stream.
@@ -67,14 +66,11 @@ func (q Queue) For(have *control.QueueSpec) Queue {
 func (q Queue) completeStream(spec control.QueueSpec) (control.QueueSpec, error) {
 	spec.Stream = true
 	stated, _ := q.Arguments.Get(maxAge)
-	if age, _ := control.ParseAge(stated.Text); age.Milliseconds() <= feature.LongTimeMaxMS {
+	if age, _ := control.ParseAge(stated.Text); age.Milliseconds() <= wire.LongTimeMaxMS {
 		spec.History.Age = control.Duration(age)
 	}
-	switch {
-	case !q.Durable || q.Exclusive || q.AutoDelete:
+	if !q.Durable || q.Exclusive || q.AutoDelete {
 		return spec, errors.New("a stream must be durable, and neither exclusive nor auto-delete")
-	case q.Version8:
-		return spec, fmt.Errorf("a stream needs cluster version %d; upgrade every node", feature.History)
 	}
 	return spec, nil
 }

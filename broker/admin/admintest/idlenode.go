@@ -70,8 +70,6 @@ func (IdleNode) Activity(context.Context, status.ActivityQuery) status.Activity 
 	return status.Activity{Points: []status.ActivityPoint{}, Incomplete: []string{}}
 }
 
-func (IdleNode) Features(context.Context) []string { return nil }
-
 func (IdleNode) JoinSettings() status.JoinSettings {
 	return status.JoinSettings{Trust: []status.TrustedKey{}}
 }

@@ -144,11 +144,7 @@ func TestLimit(t *testing.T) {
 		if n != 3 {
 			t.Errorf("%d deliveries", n)
 		}
-		closed := make(chan bool)
-		go func() { k.Close(); close(closed) }()
-		b.ended()
-		b.close()
-		<-closed
+		b.closes(k)
 	})
 }
 

@@ -40,36 +40,6 @@ func TestFencedProducerEnds(t *testing.T) {
 	})
 }
 
-// The producer resumes with the sequences it has sent. On a node without instances it opens again without one, and the
-// node's next sequence reveals another producer.
-func TestOvertakenOnOlderNode(t *testing.T) {
-	virtual.Test(t, func(t *testing.T) {
-		s := newScript(t)
-		p, b := s.reconnecting()
-		done := sendOne(s, p, 0)
-		b.publish(1)
-		s.conn.Close()
-		s.connected()
-		for _, unknown := range []wire.Type{wire.TypeOpenCompressing, wire.TypeOpenInstance} {
-			b, f := s.accept()
-			if open, ok := f.(*wire.OpenProducer); !ok || f.Type() != unknown || open.Instance == 0 || open.Resume != 2 {
-				t.Fatalf("opened again with %+v", f)
-			}
-			b.send(&wire.ErrorFrame{Code: wire.Malformed, Detail: "wire: malformed frame: unknown type"})
-			b.close()
-		}
-		b, f := s.accept()
-		if f.Type() != wire.TypeOpenProducer {
-			t.Fatalf("asked again with %+v", f)
-		}
-		b.send(knows(1, 3))
-		if r := <-done; r.Outcome != client.Indeterminate {
-			t.Errorf("%+v", r)
-		}
-		expectFenced(s, p)
-	})
-}
-
 // A restarted program repeats sequences. A refusal is then definite only if the queue looked the sequence up.
 func TestRefusedRepetitionOfEarlierProducer(t *testing.T) {
 	virtual.Test(t, func(t *testing.T) {
@@ -96,7 +66,7 @@ func TestRefusedRepetitionOfEarlierProducer(t *testing.T) {
 	})
 }
 
-// A producer without an id keeps its instance and counts its streams. An older node gets neither number.
+// A producer without an id keeps its instance and counts its streams.
 func TestProducerWithoutIDNumbersItsStreams(t *testing.T) {
 	virtual.Test(t, func(t *testing.T) {
 		s := newScript(t)
@@ -120,12 +90,6 @@ func TestProducerWithoutIDNumbersItsStreams(t *testing.T) {
 		third := reopen()
 		if second.Instance == 0 || third.Instance != second.Instance || second.Resume != 1 || third.Resume != 2 {
 			t.Errorf("opened with %+v, and then with %+v", second, third)
-		}
-		b.send(&wire.ErrorFrame{Code: wire.Malformed, Detail: "wire: malformed frame: unknown type"})
-		b.close()
-		b, f := s.accept()
-		if f.Type() != wire.TypeOpenProducer {
-			t.Fatalf("asked again with %+v", f)
 		}
 		b.send(&wire.ErrorFrame{Code: wire.NotAllowed})
 		if r := <-done; r.Outcome != client.Refused {

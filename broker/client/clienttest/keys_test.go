@@ -8,13 +8,6 @@ import (
 	"weida/internal/testbed/virtual"
 )
 
-// knowsKeys answers the client's ASK_VERSION.
-func (s *script) knowsKeys() {
-	b, _ := s.accept()
-	b.send(&wire.Version{Cluster: wire.MaintenanceVersion})
-	b.close()
-}
-
 func (s *script) acceptProducer() *side {
 	b, _ := s.accept()
 	b.send(&wire.Opened{Offer: flushed, MessageMax: 1 << 20, InFlight: 8, InFlightSize: 1 << 20})
@@ -37,7 +30,6 @@ func TestPublishWithAKeyIsTriedAgain(t *testing.T) {
 			var r client.Result
 			during(func() { r, _ = s.c.PublishMessage(s.ctx, "demo", client.Message{IdempotencyKey: "k"}) }, func() {
 				b := s.acceptProducer()
-				s.knowsKeys()
 				b.publish(1)
 				s.conn.Close()
 				s.connected()
@@ -68,13 +60,11 @@ func TestProducerResendsOnlyKeyedMessages(t *testing.T) {
 			s := newScript(t)
 			p, b := s.producer(client.ProducerOptions{Want: flushed}, 8, 1<<20)
 			results := make(chan client.Result, 2)
-			during(func() {
-				for _, key := range []string{"", "k"} {
-					if err := p.Send(s.ctx, client.Message{IdempotencyKey: key}, func(r client.Result) { results <- r }); err != nil {
-						t.Error(err)
-					}
+			for _, key := range []string{"", "k"} {
+				if err := p.Send(s.ctx, client.Message{IdempotencyKey: key}, func(r client.Result) { results <- r }); err != nil {
+					t.Error(err)
 				}
-			}, s.knowsKeys)
+			}
 			b.publish(1)
 			b.publish(2)
 			interrupt(b)
@@ -85,17 +75,5 @@ func TestProducerResendsOnlyKeyedMessages(t *testing.T) {
 				t.Errorf("%s: without a key %+v, with one %+v", name, plain, keyed)
 			}
 		}
-	})
-}
-
-func TestKeyIsNotSentToAnOlderNode(t *testing.T) {
-	t.Parallel()
-	virtual.Test(t, func(t *testing.T) {
-		s := newScript(t)
-		p, _ := s.producer(client.ProducerOptions{Want: written}, 8, 1<<20)
-		var err error
-		during(func() { err = p.Send(s.ctx, client.Message{IdempotencyKey: "k"}, nil) },
-			func() { s.unknown(wire.TypeAskVersion) })
-		refusedWith(t, err, wire.NeedsUpgrade)
 	})
 }

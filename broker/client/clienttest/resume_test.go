@@ -32,8 +32,8 @@ func (s *script) resumable(offer wire.Evidence) (*client.Consumer, *side) {
 	return k, b
 }
 
-// A durable consumer resumes at its subscription's position. Its unsettled deliveries become stale, those that it had
-// not taken are dropped, and all are delivered again.
+// A durable consumer goes on although the broker has not kept its deliveries. Its unsettled ones become stale, those
+// that it had not taken are dropped, and all are delivered again.
 func TestConsumerResumes(t *testing.T) {
 	virtual.Test(t, func(t *testing.T) {
 		s := newScript(t)
@@ -50,7 +50,6 @@ func TestConsumerResumes(t *testing.T) {
 		}
 		s.conn.Close()
 		b = s.reopened(openedAt(3, 6))
-		refusedWith(t, open.Accept(s.ctx), wire.StaleSettle)
 		again := delivery(1, "b")
 		again.Attempt = 2
 		b.send(again)
@@ -58,6 +57,7 @@ func TestConsumerResumes(t *testing.T) {
 		if d.Attempt != 2 {
 			t.Errorf("attempt %d", d.Attempt)
 		}
+		refusedWith(t, open.Accept(s.ctx), wire.StaleSettle)
 		read(t, d, []byte("b"))
 		b.credit(8) // 4 from what was delivered before and now
 		must(t, d.Release(s.ctx))
@@ -98,12 +98,12 @@ func TestSettlesLostInBetween(t *testing.T) {
 		b.send(delivery(2, "c"))
 		p.get(2) // so the answer before it has come
 		s.conn.Close()
+		b = s.reopened(openedAt(3, 4))
 		stale, err := k.Flush(s.ctx)
 		if err != nil || len(stale) != 1 || stale[0].Offset != 1 || stale[0].Attempt != 1 ||
 			stale[0].Err.Code != wire.ConnectionLost {
 			t.Errorf("Flush: %+v, %v", stale, err)
 		}
-		b = s.reopened(openedAt(3, 4))
 		b.send(delivery(7, "c"))
 		p.get(7)
 		b.send(&wire.Settled{Offset: 1, Attempt: 1}) // of the stream before: not on this one
@@ -162,7 +162,7 @@ func TestLimitOverTwoStreams(t *testing.T) {
 	})
 }
 
-// An unread large body is lost with its stream, and its message is delivered again.
+// An unread large body is lost with its subscription, and its message is delivered again.
 func TestLargeDeliveryOverTwoStreams(t *testing.T) {
 	virtual.Test(t, func(t *testing.T) {
 		s := newScript(t)
@@ -175,10 +175,11 @@ func TestLargeDeliveryOverTwoStreams(t *testing.T) {
 		p := s.pull(k)
 		d := p.get(0)
 		s.conn.Close()
+		b = s.reopened(openedAt(1, 256))
+		time.Sleep(time.Second) // the client learns that its subscription has begun again
 		if _, err := io.ReadAll(d.Body()); err == nil {
 			t.Error("the body was whole")
 		}
-		b = s.reopened(openedAt(1, 256))
 		b.deliverLarge(0, body, digest, whole(head, body, digest[:]))
 		read(t, p.get(0), body)
 		b.closes(k)

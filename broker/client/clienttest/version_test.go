@@ -2,7 +2,6 @@ package clienttest_test
 
 import (
 	"bytes"
-	"io"
 	"sync"
 	"testing"
 	"time"
@@ -31,70 +30,25 @@ func during(call, serve func()) {
 	calling.Wait()
 }
 
-// An older node never gets a new frame inside a stream. Each new feature is refused, and the stream goes on.
-func TestOlderNodeUnderAProducer(t *testing.T) {
+// A node that does not know a first frame gives a clear error, and is not asked again with an older frame.
+func TestOlderNodeIsRefused(t *testing.T) {
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		s := newScript(t)
-		p, b := s.producer(client.ProducerOptions{Want: written}, 8, 1<<20)
 		var err error
-		during(func() { err = p.Send(s.ctx, client.Message{Delay: time.Second}, nil) },
-			func() { s.unknown(wire.TypeAskVersion) })
+		during(func() { _, err = s.c.Producer(s.ctx, "demo", client.ProducerOptions{Want: written}) },
+			func() { s.unknown(wire.TypeOpenCompressing) })
 		refusedWith(t, err, wire.NeedsUpgrade)
-		refusedWith(t, p.Send(s.ctx, client.Message{TTL: time.Second}, nil), wire.NeedsUpgrade) // it does not ask again
-		var r client.Result
-		during(func() { r, err = p.Publish(s.ctx, client.Message{Headers: traced}) }, func() {
-			b.publish(1)
-			b.send(&wire.Refused{Seq: 1, Code: wire.NotOffered, Detail: "Headers are not supported; publish without them"})
-		})
-		if err != nil || r.Outcome != client.Refused || r.Err.Code != wire.NeedsUpgrade {
-			t.Errorf("%+v, %v", r, err)
-		}
+		during(func() { _, err = s.c.Consumer(s.ctx, "demo", client.ConsumerOptions{}) },
+			func() { s.unknown(wire.TypeOpenResumable) })
+		refusedWith(t, err, wire.NeedsUpgrade)
 		during(func() { _, err = s.c.Settle(s.ctx, "demo", nil) }, func() { s.unknown(wire.TypeOpenLeases) })
 		refusedWith(t, err, wire.NeedsUpgrade)
-	})
-}
-
-// A consumer and an export fall back to the frames that an older node knows.
-func TestOlderNodeUnderAConsumer(t *testing.T) {
-	t.Parallel()
-	virtual.Test(t, func(t *testing.T) {
-		s := newScript(t)
-		var k *client.Consumer
-		var b *side
-		var f wire.Frame
-		var err error
-		during(func() { k, err = s.c.Consumer(s.ctx, "demo", client.ConsumerOptions{}) }, func() {
-			s.unknown(wire.TypeOpenResumable)
-			s.unknown(wire.TypeOpenNotified)
-			b, f = s.accept()
-			b.send(&wire.Opened{Offer: flushed})
-		})
-		if err != nil || f.Type() != wire.TypeOpenConsumer {
-			t.Fatalf("opened with %v: %v", f.Type(), err)
-		}
-		b.credit(256)
-		b.send(delivery(0, "a"))
-		d := s.pull(k).get(0)
-		refusedWith(t, d.ReleaseAfter(s.ctx, time.Second), wire.NeedsUpgrade)
-		refusedWith(t, d.Extend(s.ctx, time.Second), wire.NeedsUpgrade)
-		must(t, d.Release(s.ctx))
-		b.settle(0, wire.Release, wire.OK)
-		b.closes(k)
-
-		var body []byte
-		during(func() {
-			err = s.c.ExportMessages(s.ctx, "demo", client.ExportOptions{End: 1}, func(_ client.Exported, r io.Reader) error {
-				body, err = io.ReadAll(r)
-				return err
-			})
-		}, func() {
-			b, f = s.accept()
-			b.send(&wire.ExportData{Length: 1, Data: []byte("a")}, &wire.Done{})
-		})
-		if err != nil || f.Type() != wire.TypeOpenExport || string(body) != "a" {
-			t.Errorf("exported %q with %v: %v", body, f.Type(), err)
-		}
+		during(func() { _, err = s.c.QueueInfo(s.ctx, "demo") }, func() { s.unknown(wire.TypeAskQueue) })
+		refusedWith(t, err, wire.NeedsUpgrade)
+		during(func() { err = s.c.ExportMessages(s.ctx, "demo", client.ExportOptions{End: 1}, nil) },
+			func() { s.unknown(wire.TypeOpenBackup) })
+		refusedWith(t, err, wire.NeedsUpgrade)
 	})
 }
 
@@ -107,12 +61,7 @@ func TestResendKeepsAttributes(t *testing.T) {
 		p, b := s.opened(client.ProducerOptions{Want: written, ID: "p"}, opened)
 		headers := wire.Headers{traced[0], traced[1]}
 		m := client.Message{Bytes: []byte("a"), Headers: headers, Delay: 1500 * time.Microsecond, TTL: time.Minute}
-		var err error
-		during(func() { err = p.Send(s.ctx, m, nil) }, func() {
-			asked, _ := s.accept()
-			asked.send(&wire.Version{Cluster: wire.DeliveryVersion})
-		})
-		must(t, err)
+		must(t, p.Send(s.ctx, m, nil))
 		headers[0].Value = "changed"
 		for again := range 2 {
 			if f := b.publish(1); f.Delay != 2 || f.TTL != 60_000 || !bytes.Equal(f.Headers, traced.Append(nil)) {

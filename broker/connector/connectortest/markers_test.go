@@ -9,7 +9,6 @@ import (
 	"weida/broker/connector"
 	"weida/broker/connector/driver"
 	"weida/broker/control"
-	"weida/broker/wire"
 	"weida/internal/admin/status"
 	"weida/internal/testbed/inprocess"
 	"weida/internal/testbed/virtual"
@@ -82,18 +81,6 @@ func TestQueueRemembersTheTopicsOfASource(t *testing.T) {
 		r.Check(connector.New(o).Forget(r.Ctx))
 		if ids, err = r.producerIDs(r.Ctx); err != nil || len(ids) > 0 {
 			t.Fatalf("the deleted connector has left %q: %v", ids, err)
-		}
-	})
-}
-
-func TestSourceStartsInAClusterThatCannotListProducers(t *testing.T) {
-	t.Parallel()
-	virtual.Test(t, func(t *testing.T) {
-		old := func(o *connector.Options) {
-			o.Producers = func(context.Context) ([]string, error) { return nil, &wire.Error{Code: wire.NeedsUpgrade} }
-		}
-		if got := newRig(t).recall(old, "topic a", "1"); got != (recalled{}) {
-			t.Fatalf("got %+v", got)
 		}
 	})
 }

@@ -61,7 +61,7 @@ func (r *laggingRegistry) catchUp(ctx context.Context) bool {
 
 // restarted starts a node that has the client with key, and has missed its revocation.
 func restarted(t *testing.T, key endpoint.Fingerprint, cutOff bool) (*laggingRegistry, *access.Table) {
-	r := &laggingRegistry{committed: []control.Command{{Raise: &control.Raise{To: control.OperationsVersion}}}}
+	r := &laggingRegistry{committed: []control.Command{{Raise: &control.Raise{To: control.MaxClusterVersion}}}}
 	r.commit(control.Apply, key)
 	r.catchUp(t.Context())
 	r.commit(control.Delete, key)
@@ -119,7 +119,7 @@ func TestOwnerIsStable(t *testing.T) {
 func TestNoKeyIsRefusedBeforeTheClientsAreLoaded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		key, other := endpoint.Fingerprint{1}, endpoint.Fingerprint{2}
-		r := &laggingRegistry{committed: []control.Command{{Raise: &control.Raise{To: control.OperationsVersion}}}}
+		r := &laggingRegistry{committed: []control.Command{{Raise: &control.Raise{To: control.MaxClusterVersion}}}}
 		r.commit(control.Apply, key)
 		table := access.NewTable(nil)
 		follower := access.NewFollower(table, r, r.catchUp)

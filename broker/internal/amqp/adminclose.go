@@ -62,12 +62,12 @@ type ConnectionUse struct {
 type Subscriber struct {
 	Owner control.Exclusive `json:"owner"`
 	From  string            `json:"from"` // the client's address
-	// Channel is the serial number of a channel, or 0 for all. It needs feature.SparedDeliveries.
+	// Channel is the serial number of a channel, or 0 for all.
 	Channel uint64 `json:"channel,omitempty"`
 }
 
-// Has reports whether a subscription with an owner and an address is the connection's. A subscription has no owner if
-// it was opened below cluster version 9, or for basic.get below version 11.
+// Has reports whether a subscription with an owner and an address is the connection's. A stored subscription may
+// have no owner.
 func (s Subscriber) Has(owner, from string) bool {
 	if connection, valid := ParseOwner(owner); valid {
 		first, _, _ := strings.Cut(owner, "\n")

@@ -14,7 +14,6 @@ import (
 	"weida/broker/internal/amqp/frame"
 	"weida/broker/wire"
 	"weida/internal/admin/status"
-	"weida/internal/cluster/feature"
 	"weida/internal/host/memory"
 )
 
@@ -74,13 +73,6 @@ func (con *consuming) consume(m *frame.BasicConsume, q *control.Queue, priority 
 	server := con.conn.server
 	// Only its own connection can use an exclusive queue over AMQP, so that needs no decision of the queue.
 	exclusive := m.Exclusive && !q.Spec.IsExclusive()
-	if exclusive && !server.o.AwaitVersion(con.ctx, feature.ExclusiveConsumers) {
-		return frame.ChannelError(frame.AccessRefused, "an exclusive consumer of the shared queue '%s' needs cluster "+
-			"version %d", q.Metadata.Name, feature.ExclusiveConsumers)
-	}
-	if priority != 0 && !server.o.AwaitVersion(con.ctx, feature.PacedConsumers) {
-		return mismatch("the consumer argument 'x-priority' needs cluster version %d", feature.PacedConsumers)
-	}
 	if err := con.conn.checkExclusiveUse(q, m.Exclusive); err != nil {
 		return err
 	}

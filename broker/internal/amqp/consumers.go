@@ -37,7 +37,7 @@ func (ch *channel) basicConsume(m *frame.BasicConsume) error {
 func (ch *channel) beginConsumer(m *frame.BasicConsume, priority int32) error {
 	defer ch.consuming.step(credit.CountTaken{})
 	if m.Queue == replyToName {
-		return ch.requesting.consume(m, &ch.consuming)
+		return ch.requesting.consume(m)
 	}
 	q, err := ch.declaring.resolveQueue(m.Queue)
 	if err != nil {

@@ -6,7 +6,6 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/internal/amqp/credit"
-	"weida/internal/cluster/feature"
 	"weida/internal/host/memory"
 )
 
@@ -33,7 +32,7 @@ func (con *consuming) conditions() credit.Conditions {
 func (con *consuming) addToFlow(s *subscription, q *control.Queue) {
 	declarer := con.conn.server.declarer
 	o := credit.Options{
-		NoAck: s.noAck, Urgent: s.prefetch.urgent.Load(), Paced: declarer.Reached(feature.PacedConsumers),
+		NoAck: s.noAck, Urgent: s.prefetch.urgent.Load(),
 		Costly: q.Spec.Delivery.MaxAttempts > 0 || q.Spec.Delivery.AckTimeout > 0,
 	}
 	count, _ := con.prefetchCounts()
@@ -47,7 +46,6 @@ func (con *consuming) addToFlow(s *subscription, q *control.Queue) {
 	defer con.mu.Unlock()
 	first := con.flow.Add(con.conditions(), o)
 	s.id = first.Consumer
-	s.prefetch.paced = o.Paced
 	s.prefetch.forSmall.Store(first.ForSmall)
 	if !con.conn.withholds(s.use) {
 		s.prefetch.firstCredit = first.Total

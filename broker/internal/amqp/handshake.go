@@ -151,11 +151,6 @@ func (c *connection) open(ctx context.Context, vhost string) (err error) {
 	if c.prefix, err = rabbitspec.PrefixOf(vhost); err != nil {
 		return limitError("%v", err)
 	}
-	if no := c.server.o.CheckVersion(ctx); no != nil {
-		e := frame.ConnectionError(frame.NotAllowed, "%s [E%d]", no.Detail, no.Code)
-		c.server.logClosed(c, e)
-		return e
-	}
 	if who := c.caller().Who; c.inProcess == nil && !c.server.declarer.MayOpen(ctx, who, c.prefix) {
 		e := frame.ConnectionError(frame.NotAllowed, "access to vhost '%s' refused for user '%s'", vhost, who.Name)
 		c.server.logClosed(c, e)

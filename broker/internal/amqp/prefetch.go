@@ -10,7 +10,6 @@ import (
 	"weida/broker/internal/amqp/credit"
 	"weida/broker/internal/amqp/frame"
 	"weida/broker/wire"
-	"weida/internal/cluster/feature"
 	"weida/internal/host/memory"
 )
 
@@ -51,7 +50,6 @@ type prefetch struct {
 	ch          *consuming
 	s           *subscription
 	pulls       bool // the subscription serves basic.get
-	paced       bool // the cluster version lets the leader hold bodies back
 	firstCredit uint64
 	consumer    memory.Consumer[*client.Delivery]
 
@@ -90,25 +88,22 @@ func (p *prefetch) Open(k memory.Consumer[*client.Delivery]) memory.Opening {
 	p.consumer = k
 	return memory.Opening{
 		Credit: p.firstCredit, Owner: p.owner(), HandsOver: p.s.handsOver,
-		DelaysLonger: !p.s.noAck && !p.pulls && p.ch.conn.server.declarer.Reached(feature.LongAcceptDelays),
+		DelaysLonger: !p.s.noAck && !p.pulls,
 	}
 }
 
 // owner returns the owner of the subscription. That of basic.get has no names, so an operator's name selects only
 // consumers.
 func (p *prefetch) owner() string {
-	switch c := p.ch.conn; {
-	case !p.pulls:
-		return p.ch.consumerOwner(p.s.tag)
-	case c.server.declarer.Reached(feature.SparedDeliveries):
+	if p.pulls {
 		return p.ch.ownerText()
 	}
-	return ""
+	return p.ch.consumerOwner(p.s.tag)
 }
 
 // Window implements memory.Gate. A delivery may cost twice its size.
 func (p *prefetch) Window() uint64 {
-	if !p.paced {
+	if p.pulls { // the leader does not pace basic.get
 		return 0
 	}
 	return uint64(max(p.ch.conn.windowBytes()/2, 1))

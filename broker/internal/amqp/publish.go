@@ -9,7 +9,6 @@ import (
 	"weida/broker/internal/amqp/properties"
 	"weida/broker/internal/exchange"
 	"weida/broker/wire"
-	"weida/internal/cluster/feature"
 	"weida/internal/rabbitspec/header"
 )
 
@@ -107,9 +106,6 @@ func (pub *publishing) describe(raw []byte) (m client.Message, further []string,
 	} else if p.ReplyTo != "" {
 		pub.conn.replyNames.add(p.ReplyTo)
 	}
-	if p.Priority > wire.PriorityMax && !pub.conn.server.declarer.Reached(feature.RaisedLimits) {
-		p.Priority = wire.PriorityMax // the stored properties keep theirs
-	}
 	m.Headers, err = pub.withDeliveryTime(properties.Headers(raw, &p), p.Headers)
 	return m, further, err
 }
@@ -120,7 +116,7 @@ func timeToLive(p *frame.Properties) (time.Duration, error) {
 		return 0, nil
 	}
 	millis, err := strconv.ParseUint(p.Expiration, 10, 64)
-	if err != nil || millis > feature.LongTimeMaxMS {
+	if err != nil || millis > wire.LongTimeMaxMS {
 		return 0, frame.ChannelError(frame.PreconditionFailed,
 			"the property expiration is %.40q; it must be a number of milliseconds, from 0 to ten years", p.Expiration)
 	}
@@ -143,22 +139,4 @@ func wantOf(headers frame.Table) (wire.Want, error) {
 		return wire.Want{}, frame.ChannelError(frame.PreconditionFailed, "the header %s is invalid: %v", wantHeader, err)
 	}
 	return want, nil
-}
-
-// checkVersion refuses large properties, a long expiration and further routing keys while a node may run a release
-// without them.
-func (pub *publishing) checkVersion(m *client.Message, furtherKeys bool) error {
-	const othersMax = 2 << 10 // the headers beside the properties
-	raw := m.Headers[0].Value
-	large := len(raw) > wire.HeaderBytesMax-othersMax && wire.HeadersAreLarge(m.Headers.Append(nil))
-	switch s := pub.conn.server; {
-	case large && !s.o.AwaitVersion(pub.ctx, feature.LargeHeaders):
-		return mismatch("the properties have %d bytes; together with the exchange and the routing key, the limit is %d "+
-			"below cluster version %d", len(raw), wire.HeaderBytesMax, feature.LargeHeaders)
-	case furtherKeys && !s.o.AwaitVersion(pub.ctx, feature.RoutingOptions):
-		return mismatch("routing by the headers CC and BCC needs cluster version %d", feature.RoutingOptions)
-	case m.TTL > wire.DurationMax*time.Millisecond && !s.o.AwaitVersion(pub.ctx, feature.LongTimes):
-		return mismatch("the property expiration is above 365 days, which needs cluster version %d", feature.LongTimes)
-	}
-	return nil
 }

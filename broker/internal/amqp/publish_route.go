@@ -15,7 +15,6 @@ import (
 	"weida/broker/internal/declare"
 	"weida/broker/internal/exchange"
 	"weida/broker/wire"
-	"weida/internal/cluster/feature"
 	"weida/internal/host/wait"
 	"weida/internal/protocol/routing"
 )
@@ -55,9 +54,6 @@ func (pub *publishing) findQueues(p *publication) error {
 	}
 	if further != nil {
 		m.Headers = append(m.Headers, wire.Header{Key: routing.HeaderFurtherKeys, Value: routing.JoinKeys(further)})
-	}
-	if err := pub.checkVersion(&m, further != nil); err != nil {
-		return err
 	}
 	if name == "" {
 		return pub.routeToQueues(p, keys, &m)
@@ -169,14 +165,10 @@ func (pub *publishing) queueOfKey(key string, m *client.Message, p *publication)
 		return "", pub.denied("queue", queue)
 	}
 	if to.requester == 0 {
-		return to.queue, nil
+		return "", nil
 	}
 	requesters := strconv.FormatUint(to.requester, 10)
 	if others := m.Headers.Get(properties.HeaderRequester); others != "" {
-		if !pub.conn.server.o.AwaitVersion(pub.ctx, feature.SeveralRequesters) {
-			return "", mismatch("a message to several addresses of direct reply-to needs cluster version %d",
-				feature.SeveralRequesters)
-		}
 		requesters = others + " " + requesters
 	}
 	m.Headers = m.Headers.With(properties.HeaderRequester, requesters)

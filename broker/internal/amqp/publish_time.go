@@ -5,7 +5,6 @@ import (
 
 	"weida/broker/internal/amqp/frame"
 	"weida/broker/wire"
-	"weida/internal/cluster/feature"
 	"weida/internal/protocol/schedule"
 )
 
@@ -18,18 +17,16 @@ func (pub *publishing) withDeliveryTime(h wire.Headers, table frame.Table) (wire
 		return h, nil
 	}
 	now := time.Now().UnixMilli()
-	latest := now + feature.LongTimeMaxMS
+	latest := now + wire.LongTimeMaxMS
 	at, _ := v.Int()
 	if seconds, isTimestamp := v.Timestamp(); isTimestamp {
 		at = min(max(seconds, 0), latest) * 1000
 	}
 	switch {
-	case at <= 0 || (at <= now && !pub.conn.server.declarer.Reached(feature.DelayedExchanges)):
+	case at <= 0:
 		return h, nil
 	case at > latest:
 		return nil, mismatch("the header %s is %v, which is more than ten years from now", schedule.DeliveryTime, v)
-	case !pub.conn.server.o.AwaitVersion(pub.ctx, feature.DelayedExchanges):
-		return nil, mismatch("the header %s needs cluster version %d", schedule.DeliveryTime, feature.DelayedExchanges)
 	}
 	return append(h, wire.Header{Key: schedule.Header, Value: schedule.At(at)}), nil
 }

@@ -13,7 +13,6 @@ import (
 	"weida/broker/internal/amqp/frame"
 	"weida/broker/internal/declare"
 	"weida/internal/admin/status"
-	"weida/internal/cluster/feature"
 	"weida/internal/protocol/deaths"
 	"weida/internal/protocol/routing"
 )
@@ -29,14 +28,13 @@ type requesting struct {
 	*channelLink
 	tags *deliveryTags
 
-	replyTo string        // guarded by conn.turn; the address of the last consumer
-	own     *subscription // guarded by conn.turn; the last consumer that had a queue of its own, or nil
+	replyTo string // guarded by conn.turn; the address of the last consumer
 
 	mu        sync.Mutex
 	requester *replyConsumer // changed under mu and conn.turn; nil without one
 }
 
-func (rq *requesting) consumes() bool { return rq.requester != nil || (rq.own != nil && rq.own.listed) }
+func (rq *requesting) consumes() bool { return rq.requester != nil }
 
 func (rq *requesting) has(tag string) bool { return rq.requester != nil && rq.requester.tag == tag }
 
@@ -63,7 +61,7 @@ type replyConsumer struct {
 // replyTarget is where the messages to an address go.
 type replyTarget struct {
 	queue     string
-	requester uint64 // 0 if the consumer has the queue for itself
+	requester uint64 // 0 if the address is invalid, and so has no consumer
 }
 
 // parseReplyAddress returns false for a routing key that is no address.
@@ -71,12 +69,7 @@ func parseReplyAddress(key string) (replyTarget, bool) {
 	if queue, requester, shared := routing.ParseReplyAddress(key); shared {
 		return replyTarget{queue, requester}, true
 	}
-	rest, ok := strings.CutPrefix(key, routing.ReplyAddressPrefix)
-	if !ok {
-		return replyTarget{}, false
-	}
-	secret, prefix, _ := strings.Cut(rest, ".")
-	return replyTarget{queue: prefix + ownReplyQueueName(secret)}, true
+	return replyTarget{}, strings.HasPrefix(key, routing.ReplyAddressPrefix)
 }
 
 // replyAddress returns what the reply-to property replyToName becomes.
@@ -106,17 +99,14 @@ func (rq *requesting) giveAddress(k *replyConsumer) error {
 	return err
 }
 
-// consume serves a basic.consume of replyToName. If the consumer needs a queue of its own, queues serves it.
-func (rq *requesting) consume(m *frame.BasicConsume, queues *consuming) error {
-	s, tag := rq.conn.server, m.ConsumerTag
+// consume serves a basic.consume of replyToName.
+func (rq *requesting) consume(m *frame.BasicConsume) error {
+	tag := m.ConsumerTag
 	switch {
 	case !m.NoAck:
 		return mismatch("a consumer of %s must use no-ack", replyToName)
 	case rq.consumes():
 		return mismatch("the channel has a consumer of %s already", replyToName)
-	case s.declarer.Reached(feature.SharedReplyQueues):
-	case s.declarer.MayChange || !s.o.AwaitVersion(rq.ctx, feature.SharedReplyQueues):
-		return rq.consumeOwnQueue(m, queues)
 	}
 	k := &replyConsumer{of: rq, tag: tag}
 	k.ctx, k.cancel = context.WithCancel(rq.ctx)
@@ -202,13 +192,7 @@ func (s *Server) requesterState(ctx context.Context, to replyTarget) (OwnerState
 	}
 	ctx, cancel := context.WithTimeout(ctx, declare.CountTimeout)
 	defer cancel()
-	if owner := q.Spec.Lifetime.Exclusive; to.requester != 0 {
-		owner.Connection = to.requester
-		return s.o.Owner(ctx, owner), nil
-	}
-	counts, _ := s.declarer.Count(ctx, &q, false) // the consumer is on the queue's node, so it is gone with that
-	if counts.Consumers == 0 {
-		return OwnerGone, nil
-	}
-	return OwnerConnected, nil
+	owner := q.Spec.Lifetime.Exclusive
+	owner.Connection = to.requester
+	return s.o.Owner(ctx, owner), nil
 }

@@ -18,8 +18,8 @@ import (
 // memory. When it reads again, the node peeks at them in order.
 //
 // A responder's node asks now and then whether the requester is full, and then refuses further replies. Those that are
-// on their way are still kept. So are those of transactions, and nodes of earlier releases do not ask. Far beyond the
-// bound, the requester's connection therefore closes with an error.
+// on their way are still kept. So are those of transactions. Far beyond the bound, the requester's connection
+// therefore closes with an error.
 
 const (
 	// WaitingRepliesMax bounds the bytes of the replies that wait for one requester, each with replyOverhead.

@@ -28,7 +28,6 @@ import (
 	"weida/broker/internal/declare"
 	"weida/broker/internal/exchange"
 	"weida/broker/internal/quota"
-	"weida/broker/wire"
 	"weida/internal/host/memory"
 	"weida/internal/host/pause"
 	"weida/internal/host/slowlock"
@@ -61,10 +60,6 @@ type Options struct {
 	Limits *clientlimit.Table
 	// Dial returns a client that acts for the holder of a key.
 	Dial func(context.Context, endpoint.Fingerprint) (*client.Client, error)
-	// CheckVersion returns why the cluster cannot serve AMQP yet, or nil. It may wait briefly.
-	CheckVersion func(context.Context) *wire.Error
-	// AwaitVersion reports whether the cluster has reached a version. It may wait briefly.
-	AwaitVersion func(context.Context, uint32) bool
 	// Router sends the published messages to their queues.
 	Router *exchange.Router
 	// Quotas admits messages to the quotas of their queues. It may be nil.

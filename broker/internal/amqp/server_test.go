@@ -1,7 +1,6 @@
 package amqp
 
 import (
-	"context"
 	"log/slog"
 	"net"
 	"strings"
@@ -11,7 +10,6 @@ import (
 
 	"weida/broker/internal/access"
 	"weida/broker/internal/amqp/frame"
-	"weida/broker/wire"
 )
 
 // pipeListener accepts connections in memory, so that a test can run them on synctest's clock.
@@ -37,8 +35,7 @@ func serveOldCluster(t *testing.T, plaintext bool) (dial func() net.Conn) {
 	l := pipeListener{make(chan net.Conn), make(chan struct{})}
 	s := &Server{listener: l, o: Options{
 		Plaintext: plaintext, Guest: true, Log: slog.New(slog.DiscardHandler), ClusterID: func() string { return "" },
-		CheckVersion: func(context.Context) *wire.Error { return &wire.Error{Code: wire.NeedsUpgrade, Detail: "old"} },
-		Access:       new(access.Table),
+		Access: new(access.Table),
 	}, closedLines: newClosedLines()}
 	s.serving.Go(s.accept)
 	t.Cleanup(func() {
@@ -81,15 +78,6 @@ func wantRefusal(t *testing.T, m frame.Method, part string) {
 func TestPlainTCPIsRefusedBeforeTheTokenIsSent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		wantRefusal(t, converse(t, serveOldCluster(t, false)())[0], "amqps://")
-	})
-}
-
-func TestOldClusterOpensNoConnection(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		got := converse(t, serveOldCluster(t, true)(),
-			&frame.ConnectionStartOk{Mechanism: "PLAIN", Response: "\x00guest\x00guest"}, &frame.ConnectionTuneOk{},
-			&frame.ConnectionOpen{})
-		wantRefusal(t, got[len(got)-1], "E1020")
 	})
 }
 

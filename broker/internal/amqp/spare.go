@@ -7,7 +7,6 @@ import (
 	"sync"
 	"time"
 
-	"weida/internal/cluster/feature"
 	"weida/internal/host/wait"
 )
 
@@ -54,28 +53,20 @@ func (con *consuming) awaitTakeBack() {
 	}
 }
 
-// takeBackOwn is takeBack for one channel. Below feature.SparedDeliveries, a leader takes back the messages of the
-// whole connection, so the queues that another channel uses are left out.
+// takeBackOwn is takeBack for one channel.
 func (con *consuming) takeBackOwn() map[uint64]string {
-	c, channel := con.conn, con.serial
-	if !c.server.declarer.Reached(feature.SparedDeliveries) {
-		channel = 0
-	}
+	c := con.conn
 	isOwn := func(s *subscription) bool { return s.prefetch.ch == con }
-	isOther := func(s *subscription) bool { return !isOwn(s) }
 	byQueue := c.boundedSubscriptions()
 	maps.DeleteFunc(byQueue, func(_ uint64, list []*subscription) bool {
-		return !slices.ContainsFunc(list, isOwn) || (channel == 0 && slices.ContainsFunc(list, isOther))
+		return !slices.ContainsFunc(list, isOwn)
 	})
-	return c.takeBack(byQueue, channel)
+	return c.takeBack(byQueue, con.serial)
 }
 
 // leaveToLeaders returns a list without the deliveries that their queues might drop after a settle. Those stay open, so
 // the leader spares them when their subscription ends. That covers what takeBack has left out or has not reached.
 func (con *consuming) leaveToLeaders(list unackedList) unackedList {
-	if !con.conn.server.declarer.Reached(feature.SparedDeliveries) {
-		return list
-	}
 	return slices.DeleteFunc(list, func(u unacked) bool {
 		left := u.from != nil && u.from.prefetch.urgent.Load()
 		if left {

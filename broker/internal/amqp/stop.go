@@ -6,7 +6,6 @@ import (
 	"sync"
 	"time"
 
-	"weida/internal/cluster/feature"
 	"weida/internal/host/wait"
 )
 
@@ -88,13 +87,12 @@ func (c *connection) haltDeliveries(step stopStep) (consumes bool) {
 // cancel, a consumer still gets its assigned messages if their queue might drop them.
 func (con *consuming) haltWithheld() (consumes bool) {
 	var finishing []*subscription
-	mayFinish := con.conn.server.declarer.Reached(feature.SparedDeliveries)
 	con.mu.Lock()
 	for s := range con.subscriptions {
 		switch {
 		case !con.conn.withholds(s.use):
 			continue
-		case s.listed && mayFinish && s.prefetch.DropsReturned() && s.prefetch.consumer.Finish():
+		case s.listed && s.prefetch.DropsReturned() && s.prefetch.consumer.Finish():
 			finishing = append(finishing, s)
 		default:
 			s.halt()

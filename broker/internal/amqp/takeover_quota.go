@@ -8,7 +8,6 @@ import (
 	"weida/broker/control"
 	"weida/broker/internal/access"
 	"weida/broker/internal/declare"
-	"weida/internal/cluster/feature"
 	"weida/internal/host/wait"
 )
 
@@ -27,7 +26,7 @@ func (c *connection) freePlace(ctx context.Context, name string, absent *[]strin
 			switch c.server.o.Owner(ctx, q.Spec.Lifetime.Exclusive) {
 			case OwnerAbsent:
 				*absent = append(*absent, q.Spec.Lifetime.Exclusive.Node)
-				return c.server.declarer.Reached(feature.AbsentNodes)
+				return true
 			case OwnerGone:
 				err := c.scope().Drop(ctx, &q)
 				if err == nil || errors.Is(err, declare.ErrOvertaken) {

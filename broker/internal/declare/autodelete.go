@@ -5,14 +5,12 @@ import (
 	"sync"
 
 	"weida/broker/control"
-	"weida/internal/cluster/feature"
 )
 
 // deletesOnCancel reports whether a new auto-delete queue gets DeleteOnCancel.
 func (d *Declarer) deletesOnCancel() (ok bool) {
 	d.Read(func(state *control.State) {
-		ok = state.ClusterVersion() >= feature.DeleteOnCancel &&
-			(d.AutoDelete == "immediate" || d.AutoDelete == "" && !state.UpgradedToVersion9())
+		ok = d.AutoDelete == "immediate" || (d.AutoDelete == "" && !state.UpgradedToVersion9())
 	})
 	return ok
 }

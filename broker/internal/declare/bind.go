@@ -8,7 +8,6 @@ import (
 	"weida/broker/control"
 	"weida/broker/internal/access"
 	"weida/internal/admin/adminclient"
-	"weida/internal/cluster/feature"
 	"weida/internal/protocol/routing"
 	"weida/internal/rabbitspec"
 )
@@ -58,21 +57,18 @@ func (s *Scope) bindingOf(ctx context.Context, r Binding) (source string, b cont
 	}
 	b = s.storedForm(source, b, r)
 	stated, differs := rabbitspec.WithStatedMatch(b, r.Arguments)
-	isNew := differs && s.MayChange && s.Reached(feature.TypedBindings) && !s.isStored(source, b)
+	isNew := differs && s.MayChange && !s.isStored(source, b)
 	if differs && (r.AsWritten || s.isStored(source, stated) || isNew) {
 		b = stated
 	}
 	return source, b, cmp.Or(err, invalid((&control.Bind{Exchange: source, Bindings: []control.Binding{b}}).Validate()))
 }
 
-// formOf returns a request's binding without its target, in the newest form that the cluster takes.
+// formOf returns a request's binding without its target.
 func (s *Scope) formOf(r Binding) (b control.Binding, err error) {
-	if typ := s.exchangeType(r.Source); s.Reached(feature.TypedBindings) {
-		b, err = rabbitspec.Typed(typ, r.Arguments)
-		b.Exact = len(b.Types) == 0 || rabbitspec.LacksMatch(typ, r.Arguments)
-	} else {
-		b, err = rabbitspec.Untyped(typ, r.Arguments)
-	}
+	typ := s.exchangeType(r.Source)
+	b, err = rabbitspec.Typed(typ, r.Arguments)
+	b.Exact = len(b.Types) == 0 || rabbitspec.LacksMatch(typ, r.Arguments)
 	b.Key = r.Key
 	return b, err
 }

@@ -138,12 +138,6 @@ func (d *Declarer) lacksControlLeader() bool {
 	return failed != nil && time.Since(*failed) <= catchUpPause
 }
 
-// Reached reports whether the node's registry is at a cluster version. It does not wait.
-func (d *Declarer) Reached(version uint32) (ok bool) {
-	d.Read(func(state *control.State) { ok = state.ClusterVersion() >= version })
-	return ok
-}
-
 // Exists reports whether find is true of the registry. Only a current registry proves that something is absent, so it
 // returns an error if the node cannot catch up.
 func (d *Declarer) Exists(ctx context.Context, find func(*control.State) bool) (found bool, _ error) {

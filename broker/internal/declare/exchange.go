@@ -7,7 +7,6 @@ import (
 
 	"weida/broker/control"
 	"weida/internal/admin/adminclient"
-	"weida/internal/cluster/feature"
 	"weida/internal/protocol/routing"
 	"weida/internal/rabbitspec"
 )
@@ -108,9 +107,6 @@ func (s *Scope) ensureExchange(ctx context.Context, m rabbitspec.Exchange, decla
 		return mismatch("%v", err)
 	}
 	want.DeclaredArguments = declared
-	if !s.Reached(feature.IgnoredArguments) {
-		want.IgnoredArguments = ""
-	}
 	if err := invalid(control.ValidateExchange(m.Name, want)); err != nil {
 		return err
 	}
@@ -143,9 +139,7 @@ func (s *Scope) expectBind(name string, spec control.ExchangeSpec) {
 
 // exchangeManifest returns the manifest of a new exchange in the client's virtual host.
 func (s *Scope) exchangeManifest(name string, spec control.ExchangeSpec) *adminclient.Manifest {
-	if s.Reached(feature.ExchangeHosts) {
-		rabbitspec.RecordHost(&spec.VirtualHost, s.Prefix, name)
-	}
+	rabbitspec.RecordHost(&spec.VirtualHost, s.Prefix, name)
 	return adminclient.NewManifest(control.KindExchange, name, spec)
 }
 

@@ -13,7 +13,6 @@ import (
 	"weida/broker/wire"
 	"weida/internal/admin/adminclient"
 	"weida/internal/admin/definitions"
-	"weida/internal/cluster/feature"
 	"weida/internal/host/wait"
 	"weida/internal/rabbitspec"
 )
@@ -81,7 +80,6 @@ func (s *Scope) Queue(ctx context.Context, local string, r rabbitspec.Queue) (_ 
 // completeDeclare adds what the cluster and an existing queue say about a declare.
 func (s *Scope) completeDeclare(ctx context.Context, local string, r rabbitspec.Queue) rabbitspec.Queue {
 	s.Read(func(state *control.State) {
-		r.Version8 = state.ClusterVersion() < feature.RejectPublish
 		r.AllPriorities = s.Priorities == "always" || s.Priorities == "" && state.UpgradedToVersion9()
 		if q, exists := state.Queue(s.Prefix + local); local != "" && (!exists || q.Spec.Stream) {
 			r = r.WithDefaultType(rabbitspec.DefaultQueueType(state.Definitions(), s.Prefix))
@@ -120,7 +118,7 @@ func (s *Scope) ensureQueue(ctx context.Context, name string, r rabbitspec.Queue
 	case !exists:
 		temporary := r.Exclusive || spec.Lifetime != control.Lifetime{}
 		rabbitspec.RecordHost(&spec.VirtualHost, s.Prefix, name)
-		if spec.DeclaredArguments == "" && s.Reached(feature.DeclaredArguments) && s.MayChange {
+		if spec.DeclaredArguments == "" && s.MayChange {
 			definitions.RecordUnseen(&spec, r.Arguments, s.Prefix)
 		}
 		_, err := s.createQueue(ctx, name, spec, r.Exclusive, temporary, &adminclient.Defaults{Keep: r.StatedFields()})
@@ -165,8 +163,8 @@ func (s *Scope) createQueue(ctx context.Context, name string, spec control.Queue
 	} else {
 		spec.Replicas = s.replicasFor(spec.Replicas)
 	}
-	if err := s.fitToCluster(&spec); err != nil {
-		return q, err
+	if s.alwaysCountsDeliveries() {
+		spec.OmitDeliveryCount = false
 	}
 	if err := invalid(control.ValidateQueue(name, spec)); err != nil {
 		return q, err
@@ -197,25 +195,12 @@ func (s *Scope) createQueue(ctx context.Context, name string, spec control.Queue
 	return q, err
 }
 
-// fitToCluster clears the fields of a spec that the cluster version or the setting amqp.deliveryCount rules out.
-func (d *Declarer) fitToCluster(spec *control.QueueSpec) error {
-	var version uint32
-	var upgraded bool
-	d.Read(func(state *control.State) { version, upgraded = state.ClusterVersion(), state.UpgradedFromVersion7() })
-	if version < feature.OmitDeliveryCount || d.DeliveryCount == "always" || d.DeliveryCount == "" && upgraded {
-		spec.OmitDeliveryCount = false
-	}
-	if version < feature.IgnoredArguments {
-		spec.IgnoredArguments = ""
-	}
-	if version < feature.RoutedDeadLetters {
-		spec.VirtualHost = ""
-		if _, byKey := spec.Delivery.DefaultExchangePrefix(); byKey {
-			return mismatch("below cluster version %d, the default exchange needs the name of a queue in %s",
-				feature.RoutedDeadLetters, rabbitspec.DeadLetterKey)
-		}
-	}
-	return nil
+// alwaysCountsDeliveries reports whether every new queue sends x-delivery-count; see the setting amqp.deliveryCount.
+func (d *Declarer) alwaysCountsDeliveries() (always bool) {
+	d.Read(func(state *control.State) {
+		always = d.DeliveryCount == "always" || (d.DeliveryCount == "" && state.UpgradedFromVersion7())
+	})
+	return always
 }
 
 // refuseQueue answers the declare of a missing queue on a node that creates none.

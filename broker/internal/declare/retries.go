@@ -6,7 +6,6 @@ import (
 	"weida/broker/control"
 	"weida/broker/internal/httpapi"
 	"weida/internal/admin/adminclient"
-	"weida/internal/cluster/feature"
 	"weida/internal/rabbitspec"
 )
 
@@ -18,7 +17,7 @@ func (s *Scope) adoptRetries(ctx context.Context, q *control.Queue, declared *co
 	if !rabbitspec.DelaysRetries(declared) || hasOwn || len(rabbitspec.IgnoredRetries(&spec)) < 2 {
 		return
 	}
-	if !s.MayChange || !s.Reached(feature.DelayedRetries) || s.lacksControlLeader() {
+	if !s.MayChange || s.lacksControlLeader() {
 		return
 	}
 	spec.Delivery.FailedRetryDelay = declared.Delivery.FailedRetryDelay

@@ -12,7 +12,6 @@ import (
 	"weida/broker/control"
 	"weida/broker/queue"
 	"weida/broker/wire"
-	"weida/internal/cluster/feature"
 	"weida/internal/protocol/copies"
 )
 
@@ -148,7 +147,7 @@ func (p *Publisher) check(f *wire.Publish) *wire.Error {
 	case f.Length > wire.RoutedBodyMax:
 		return &wire.Error{Code: wire.TooLarge, Detail: fmt.Sprintf(
 			"It has %d bytes; the limit for an exchange is %d", f.Length, wire.RoutedBodyMax)}
-	case max(f.Delay, f.TTL) > feature.LongTimeMaxMS:
+	case max(f.Delay, f.TTL) > wire.LongTimeMaxMS:
 		return &wire.Error{Code: wire.OutOfRange, Detail: "A delay or a time to live must be from 0 to ten years"}
 	case p.open.Producer != "" && (f.Seq == 0 || f.Low > f.Seq):
 		return &wire.Error{Code: wire.BadSequence, Detail: fmt.Sprintf(

@@ -50,7 +50,7 @@ type Options struct {
 	// has to be called again.
 	ReportMissed func(ctx context.Context, uid uint64) bool
 	// Note writes or clears a note in the control log, in the name of this process. It returns false if it has to be
-	// called again. Below feature.CopyNotes it does nothing.
+	// called again.
 	Note func(context.Context, control.CopyNote) bool
 	// OtherKeepers returns the numbers of the other nodes that have a note for the queue with a uid.
 	OtherKeepers func(uid uint64) []uint64

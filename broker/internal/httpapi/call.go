@@ -100,3 +100,6 @@ func CheckEncoding(r *http.Request) error {
 	}
 	return nil
 }
+
+// RabbitMQPrefix begins the path of every route of RabbitMQ's management API.
+const RabbitMQPrefix = "/api/"

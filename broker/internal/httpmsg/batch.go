@@ -13,7 +13,6 @@ import (
 	"weida/broker/internal/httpapi"
 	"weida/broker/wire"
 	"weida/internal/admin/pubresult"
-	"weida/internal/cluster/feature"
 )
 
 // batchMax limits the messages of a batch, and the settlements of a settle. It is below gateway.Window, so that a whole
@@ -84,7 +83,7 @@ func (x *call) publishBatch() error {
 	}
 	for i := range batch.Messages {
 		m := &batch.Messages[i]
-		// A repeat must store the same headers, also if it comes as a single publish or reaches an older node.
+		// A repeat must store the same headers, also if it comes as a single publish.
 		mayBeRepeated := x.Query["producer"] != "" || m.IdempotencyKey != nil
 		keepsCase := func(name string) bool { return !mayBeRepeated || spelled[name] }
 		var no *httpapi.Refusal
@@ -187,5 +186,5 @@ const (
 	// durationMax bounds an ack timeout and the delay of a release.
 	durationMax = wire.DurationMax * time.Millisecond
 	// messageTimeMax bounds a message's delay and ttl.
-	messageTimeMax = feature.LongTimeMaxMS * time.Millisecond
+	messageTimeMax = wire.LongTimeMaxMS * time.Millisecond
 )

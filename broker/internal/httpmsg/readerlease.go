@@ -63,8 +63,6 @@ func (s *Server) askLease(x *call, id string, ask status.ReaderLeaseCall) (lease
 	switch failure, coded := errors.AsType[*wire.Error](err); {
 	case !coded:
 		return lease, err
-	case failure.Code == wire.NeedsUpgrade && ask.Store != nil: // it is stored without a lease
-		return lease, nil
 	case failure.Code == wire.Unsubscribed:
 		return lease, httpapi.Refuse(http.StatusConflict, failure.Code, "%s", failure.Detail)
 	default:

@@ -67,7 +67,7 @@ func (s *Server) readers(x *call) ([]status.Reader, error) {
 		return nil, httpapi.Refuse(http.StatusNotFound, wire.NoSuchResource, "the queue has no reader %q", x.Reader)
 	}
 	list := status.ReadersOf(h.Readers, h.First, h.End)
-	// Without the details, as in a cluster that is being upgraded, the list lacks only ages and holders.
+	// Without the details, the list lacks only ages and holders.
 	if details, err := s.Node.Readers(x.Context(), h.UID, httpapi.ReadersQueryOf(x.Call)); err == nil {
 		details.Complete(list)
 	}

@@ -83,9 +83,6 @@ func (x *call) receive() error {
 	defer release()
 	failure := x.gateway.Receive(x.withOrigin(ctx), x.Caller.Who.Key, x.Name, o, func(d *client.Delivery) bool {
 		lease := client.Settlement{Receipt: d.Receipt(), Verb: wire.Withdraw, Poll: d.Poll}
-		if d.Poll == 0 { // below cluster version 7
-			lease.Verb = wire.Release
-		}
 		var err error
 		switch {
 		case list.err != nil:

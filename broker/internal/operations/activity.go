@@ -8,7 +8,6 @@ import (
 	"weida/broker/internal/activity"
 	"weida/broker/queue"
 	"weida/internal/admin/status"
-	"weida/internal/cluster/feature"
 	"weida/internal/host/wait"
 )
 
@@ -35,7 +34,7 @@ func activityCounts(k queue.Counts) activity.Counts {
 	return activity.Counts{In: k.In, Depth: k.Present(), Unsettled: k.Unsettled, Settled: settled}
 }
 
-var readActivity = nodeFunc("activity", feature.Activity,
+var readActivity = nodeFunc("activity",
 	func(o *Node, _ context.Context, q status.ActivityQuery) ([]status.ActivityPoint, error) {
 		return o.activity.Points(q), nil
 	})
@@ -43,14 +42,13 @@ var readActivity = nodeFunc("activity", feature.Activity,
 // Activity implements admin.Node.
 func (o *Node) Activity(ctx context.Context, q status.ActivityQuery) status.Activity {
 	byNode := make(map[string][]status.ActivityPoint)
-	if members := o.Nodes(); len(members) == 1 || o.cluster.Version() >= feature.Activity {
-		answers := askAll(members, func(n *control.Node) []status.ActivityPoint {
-			points, _ := readActivity.on(ctx, o, n.Number(), q) // the result names a node without points
-			return points
-		})
-		for i, points := range answers {
-			byNode[members[i].Metadata.Name] = points
-		}
+	members := o.Nodes()
+	answers := askAll(members, func(n *control.Node) []status.ActivityPoint {
+		points, _ := readActivity.on(ctx, o, n.Number(), q) // the result names a node without points
+		return points
+	})
+	for i, points := range answers {
+		byNode[members[i].Metadata.Name] = points
 	}
 	return activity.Merge(byNode, o.commonTime())
 }

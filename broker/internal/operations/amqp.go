@@ -21,7 +21,7 @@ import (
 // amqpAskTimeout limits the wait for a member's list of AMQP connections or consumers.
 const amqpAskTimeout = 3 * time.Second
 
-var describeAMQP = nodeFunc("amqp", control.MaintenanceVersion,
+var describeAMQP = nodeFunc("amqp",
 	func(o *Node, _ context.Context, q status.AMQPQuery) (status.AMQPAnswer, error) {
 		return o.Ports.AMQP.Load().Describe(q), nil
 	})
@@ -48,7 +48,7 @@ type countRequest struct {
 }
 
 var count = declareOnLeader(leaderCall[countRequest, declarer.Counts]{
-	name: "count", version: control.MaintenanceVersion, what: "Counting messages", serve: ledQueue.count,
+	name: "count", serve: ledQueue.count,
 })
 
 // CountQueue returns the counts of a queue's leader. With an error, it returns those of this node's replica. The kept
@@ -126,7 +126,7 @@ func (o *Node) OwnerState(ctx context.Context, owner control.Exclusive) amqp.Own
 	return amqp.OwnerUnknown
 }
 
-var askOwner = nodeFunc("owner", 0, func(o *Node, _ context.Context, owner control.Exclusive) (amqp.OwnerState, error) {
+var askOwner = nodeFunc("owner", func(o *Node, _ context.Context, owner control.Exclusive) (amqp.OwnerState, error) {
 	return o.Ports.AMQP.Load().OwnerState(owner), nil
 })
 
@@ -158,6 +158,6 @@ func (o *Node) mostCannotReach(ctx context.Context, node uint64) bool {
 	return 2*int(lost.Load()) > len(members)
 }
 
-var hasLostLink = nodeFunc("link", 0, func(o *Node, _ context.Context, node uint64) (bool, error) {
+var hasLostLink = nodeFunc("link", func(o *Node, _ context.Context, node uint64) (bool, error) {
 	return o.cluster.Peers != nil && o.cluster.Peers.LinkLost(raftstore.NodeID(node)), nil
 })

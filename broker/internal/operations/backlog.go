@@ -13,11 +13,10 @@ import (
 	"weida/broker/queue"
 	"weida/broker/wire"
 	"weida/internal/admin/status"
-	"weida/internal/cluster/feature"
 )
 
 var backlog = declareOnLeader(leaderCall[status.BacklogQuery, status.Backlog]{
-	name: "backlog", version: feature.Holders, what: "Listing the holders", serve: ledQueue.backlog,
+	name: "backlog", serve: ledQueue.backlog,
 })
 
 // Backlog implements admin.Node.
@@ -99,7 +98,7 @@ func (l ledQueue) backlog(_ context.Context, query status.BacklogQuery) (status.
 }
 
 var listMessageGroups = declareOnLeader(leaderCall[status.MessageGroupsQuery, status.MessageGroupList]{
-	name: "messageGroups", version: feature.MessageGroups, what: "Listing message groups",
+	name: "messageGroups",
 	serve: func(l ledQueue, _ context.Context, query status.MessageGroupsQuery) (status.MessageGroupList, *wire.Error) {
 		return l.node.messageGroupsOf(l.q, &query), nil
 	},
@@ -109,9 +108,6 @@ var listMessageGroups = declareOnLeader(leaderCall[status.MessageGroupsQuery, st
 func (o *Node) MessageGroups(ctx context.Context, uid uint64, query status.MessageGroupsQuery) (
 	status.MessageGroupList, error,
 ) {
-	if !o.cluster.AwaitVersion(ctx, feature.MessageGroups) { // no queue has groups yet
-		return status.MessageGroupList{Items: []status.MessageGroup{}}, nil
-	}
 	return listMessageGroups.onLeader(ctx, o, uid, query)
 }
 

@@ -7,7 +7,6 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/internal/exchange"
-	"weida/internal/cluster/feature"
 	"weida/internal/host/wait"
 )
 
@@ -22,7 +21,7 @@ type loan struct {
 	Snapshot []byte `json:"snapshot,omitempty"` // only if the lender has a later version
 }
 
-var lendRegistry = nodeFunc("lendRegistry", feature.BorrowedRoutes,
+var lendRegistry = nodeFunc("lendRegistry",
 	func(o *Node, ctx context.Context, version uint64) (l loan, _ error) {
 		if l.Current = o.cluster.CatchUp(ctx); !l.Current {
 			return l, nil

@@ -20,9 +20,8 @@ const replyMax = 64 << 20
 
 // nodeCall is a request of type Q that one node asks of another, which answers with an A. Both travel as JSON.
 type nodeCall[Q, A any] struct {
-	name    string // never changes once it is released
-	version uint32 // the cluster version from which every node knows the call
-	serve   func(o *Node, ctx context.Context, uid uint64, q Q) (A, error)
+	name  string // never changes once it is released
+	serve func(o *Node, ctx context.Context, uid uint64, q Q) (A, error)
 }
 
 // none is the request or the reply of a call that has none.
@@ -53,8 +52,8 @@ func declare[Q, A any](c nodeCall[Q, A]) nodeCall[Q, A] {
 }
 
 // nodeFunc declares a call that concerns no particular group.
-func nodeFunc[Q, A any](name string, version uint32, serve func(*Node, context.Context, Q) (A, error)) nodeCall[Q, A] {
-	return declare(nodeCall[Q, A]{name, version, func(o *Node, ctx context.Context, _ uint64, q Q) (A, error) {
+func nodeFunc[Q, A any](name string, serve func(*Node, context.Context, Q) (A, error)) nodeCall[Q, A] {
+	return declare(nodeCall[Q, A]{name, func(o *Node, ctx context.Context, _ uint64, q Q) (A, error) {
 		return serve(o, ctx, q)
 	}})
 }
@@ -72,9 +71,6 @@ func (c nodeCall[Q, A]) forGroup(ctx context.Context, o *Node, node, uid uint64,
 	} else if o.cluster.Peers == nil || node == uint64(o.cluster.Peers.Number()) {
 		return c.serve(o, ctx, uid, q)
 	}
-	if o.cluster.Version() < c.version {
-		return a, o.needsUpgrade("The request", c.version)
-	}
 	b, err := encodeRequest(c.name, uid, q)
 	if err != nil {
 		return a, err
@@ -87,11 +83,6 @@ func (c nodeCall[Q, A]) forGroup(ctx context.Context, o *Node, node, uid uint64,
 		return a, err
 	}
 	return decodeReply[A](c.name, io.LimitReader(z, replyMax))
-}
-
-func (o *Node) needsUpgrade(what string, version uint32) *wire.Error {
-	return &wire.Error{Code: wire.NeedsUpgrade, Detail: fmt.Sprintf(
-		"%s needs cluster version %d, and the cluster is at version %d", what, version, o.cluster.Version())}
 }
 
 // Serve answers another node's call. The reply is compressed, because the facts of many groups are much alike.

@@ -6,11 +6,10 @@ import (
 
 	"weida/broker/control"
 	"weida/internal/admin/status"
-	"weida/internal/cluster/feature"
 )
 
 // readClientUses takes the name of a client, or "" for all.
-var readClientUses = nodeFunc("clientUses", feature.ClientLimits,
+var readClientUses = nodeFunc("clientUses",
 	func(o *Node, _ context.Context, client string) ([]status.ClientUse, error) {
 		isOther := func(u status.ClientUse) bool { return client != "" && u.Client != client }
 		return slices.DeleteFunc(o.OwnClientUses(), isOther), nil

@@ -19,7 +19,7 @@ const (
 )
 
 // readClock asks for a node's wall clock, in microseconds since 1970. ClockPeers lists the nodes that know the call.
-var readClock = nodeFunc("clock", 0, func(o *Node, _ context.Context, _ none) (int64, error) {
+var readClock = nodeFunc("clock", func(o *Node, _ context.Context, _ none) (int64, error) {
 	return o.cluster.Clocks.Own().UnixMicro(), nil
 })
 

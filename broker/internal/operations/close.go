@@ -17,7 +17,6 @@ import (
 	"weida/broker/queue"
 	"weida/broker/wire"
 	"weida/internal/admin/status"
-	"weida/internal/cluster/feature"
 	"weida/internal/protocol/routing"
 )
 
@@ -30,7 +29,7 @@ type closeConsumerRequest struct {
 }
 
 var closeConsumer = declareOnLeader(leaderCall[closeConsumerRequest, status.CloseResponse]{
-	name: "closeConsumer", version: feature.Levers, what: "Closing a consumer", serve: ledQueue.closeConsumer,
+	name: "closeConsumer", serve: ledQueue.closeConsumer,
 	changes: func(r closeConsumerRequest) bool { return !r.DryRun },
 })
 
@@ -148,7 +147,7 @@ type closeConnectionRequest struct {
 	DryRun bool   `json:"dryRun,omitempty"`
 }
 
-var closeConnection = nodeFunc("closeConnection", feature.Levers,
+var closeConnection = nodeFunc("closeConnection",
 	func(o *Node, _ context.Context, r closeConnectionRequest) (amqp.ConnectionUse, error) {
 		use, found := o.Ports.AMQP.Load().CloseConnection(r.ID, r.From, r.Reason, r.DryRun)
 		if !found {
@@ -161,9 +160,6 @@ var closeConnection = nodeFunc("closeConnection", feature.Levers,
 func (o *Node) CloseConnection(ctx context.Context, c status.AMQPConnection, reason string, dry bool) (
 	a status.CloseResponse, _ error,
 ) {
-	if !o.cluster.AwaitVersion(ctx, feature.Levers) {
-		return a, o.needsUpgrade("Closing a connection", feature.Levers)
-	}
 	var node control.Node
 	o.registry.Read(func(s *control.State) { node, _ = s.Node(c.Node) })
 	r := closeConnectionRequest{ID: c.ID, From: c.From, Reason: reason, DryRun: true}
@@ -207,7 +203,7 @@ func (o *Node) unreachedQueues(ctx context.Context, queues map[uint64]string) (n
 }
 
 var confirmLeader = declareOnLeader(leaderCall[none, none]{
-	name: "confirmLeader", version: feature.Levers, what: "Closing a connection",
+	name: "confirmLeader",
 	serve: func(l ledQueue, ctx context.Context, _ none) (none, *wire.Error) {
 		return none{}, l.confirmLeadership(ctx)
 	},
@@ -220,7 +216,7 @@ func (o *Node) TakeBack(ctx context.Context, uid uint64, s amqp.Subscriber) bool
 }
 
 var closeSubscriber = declareOnLeader(leaderCall[amqp.Subscriber, none]{
-	name: "closeSubscriber", version: feature.Levers, what: "Closing a connection", serve: ledQueue.closeSubscriber,
+	name: "closeSubscriber", serve: ledQueue.closeSubscriber,
 })
 
 // closeSubscriber closes all subscriptions of an AMQP connection or channel, also those of basic.get and of cancelled
@@ -256,7 +252,7 @@ func (o *Node) temporaryQueues(ctx context.Context, use *amqp.ConnectionUse) []s
 }
 
 var askEndsWithout = declareOnLeader(leaderCall[uint64, bool]{
-	name: "endsWithout", version: feature.Levers, what: "Closing a connection",
+	name: "endsWithout",
 	serve: func(l ledQueue, _ context.Context, leaving uint64) (bool, *wire.Error) {
 		return endsWithout(l.q, leaving), nil
 	},

@@ -36,7 +36,7 @@ type logEnd struct {
 func endOf(s *dormant.Summary) logEnd { return logEnd{s.Group.Term, s.Group.Written} }
 
 // listDormant takes the version that the caller knows.
-var listDormant = nodeFunc("listDormant", feature.ComparedSummaries,
+var listDormant = nodeFunc("listDormant",
 	func(o *Node, _ context.Context, known string) (list dormantList, _ error) {
 		start := o.comparedStart.Load()
 		if start == nil {
@@ -62,6 +62,9 @@ func (o *Node) CompareSummaries(ctx context.Context) {
 		others := slices.DeleteFunc(o.others(), func(n control.Node) bool { return !o.reaches(n.Number()) })
 		asking, cancel := context.WithTimeout(ctx, compareEvery)
 		lists := askAll(others, func(n *control.Node) dormantList {
+			if o.cluster.Version() < feature.ComparedSummaries {
+				return dormantList{}
+			}
 			list, _ := listDormant.on(asking, o, n.Number(), known[n.Number()]) // the next round asks again
 			return list
 		})

@@ -14,7 +14,7 @@ import (
 // This file answers for dormant replicas from their summaries, so that monitoring opens none.
 
 // askWentOn takes the number of the asking node.
-var askWentOn = nodeFunc("wentOnWithout", 0, func(o *Node, _ context.Context, node uint64) (bool, error) {
+var askWentOn = nodeFunc("wentOnWithout", func(o *Node, _ context.Context, node uint64) (bool, error) {
 	return o.cluster.WentOnWithout(node), nil
 })
 

@@ -141,7 +141,7 @@ func (o *Node) GroupFacts(ctx context.Context, group uint64) []status.Facts {
 	return append([]status.Facts{o.facts(group)}, o.otherFacts(ctx, group)...)
 }
 
-// readFacts asks for the facts about one group, or about allGroups. An older node reports on all groups.
+// readFacts asks for the facts about one group, or about allGroups.
 var readFacts = declare(nodeCall[none, *status.Facts]{
 	name: "groups",
 	serve: func(o *Node, _ context.Context, group uint64, _ none) (*status.Facts, error) {

@@ -81,7 +81,7 @@ func (o *Node) HTTPS(ctx context.Context, members []control.Node, fresh bool) []
 	})
 }
 
-var describeHTTPS = nodeFunc("https", 0, func(o *Node, _ context.Context, _ none) (status.HTTPSNode, error) {
+var describeHTTPS = nodeFunc("https", func(o *Node, _ context.Context, _ none) (status.HTTPSNode, error) {
 	return o.c.HTTPS(o.Address()), nil
 })
 

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"weida/broker/control"
-	"weida/internal/cluster/feature"
 )
 
 // This file lets the router order its copies for an exclusive queue after those that other nodes keep.
@@ -35,7 +34,7 @@ func (o *Node) OtherKeepers(uid uint64) (nodes []uint64) {
 }
 
 // askOldestKept answers by the clock that readClock reads.
-var askOldestKept = nodeFunc("oldestKept", feature.CopyNotes,
+var askOldestKept = nodeFunc("oldestKept",
 	func(o *Node, _ context.Context, uid uint64) (time.Time, error) {
 		oldest := o.c.Router.OldestKept(uid)
 		if oldest.IsZero() {

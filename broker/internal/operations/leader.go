@@ -23,9 +23,7 @@ const (
 
 // leaderCall is a call to the node that leads a queue.
 type leaderCall[Q, A any] struct {
-	name    string // never changes once it is released
-	version uint32 // the cluster version from which every node knows the call
-	what    string // the subject of the error below that version
+	name string // never changes once it is released
 	// changes reports whether a request must not be repeated if its answer is lost. nil says that any may be.
 	changes func(Q) bool
 	serve   func(ledQueue, context.Context, Q) (A, *wire.Error)
@@ -37,7 +35,7 @@ type leaderCall[Q, A any] struct {
 
 // declareOnLeader makes nodes serve a call. A node that does not lead the queue does nothing, and answers NotLeader.
 func declareOnLeader[Q, A any](c leaderCall[Q, A]) leaderCall[Q, A] {
-	c.call = declare(nodeCall[Q, A]{c.name, c.version, func(o *Node, ctx context.Context, uid uint64, r Q) (a A, _ error) {
+	c.call = declare(nodeCall[Q, A]{c.name, func(o *Node, ctx context.Context, uid uint64, r Q) (a A, _ error) {
 		if c.dormant != nil {
 			if a, ok := c.dormant(o, uid); ok {
 				return a, nil
@@ -66,9 +64,6 @@ func declareOnLeader[Q, A any](c leaderCall[Q, A]) leaderCall[Q, A] {
 
 // onLeader makes the call for the queue with a uid. It looks for the leader for up to session.LeaderTimeout.
 func (c leaderCall[Q, A]) onLeader(ctx context.Context, o *Node, uid uint64, r Q) (zero A, _ error) {
-	if !o.cluster.AwaitVersion(ctx, c.version) {
-		return zero, o.needsUpgrade(c.what, c.version)
-	}
 	for giveUp := time.Now().Add(session.LeaderTimeout); ; {
 		k, exists := o.registry.QueueOf(uid)
 		if !exists {

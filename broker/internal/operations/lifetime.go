@@ -8,7 +8,6 @@ import (
 	"weida/broker/control"
 	declarer "weida/broker/internal/declare"
 	"weida/broker/wire"
-	"weida/internal/cluster/feature"
 )
 
 const (
@@ -18,7 +17,7 @@ const (
 	absentPatience = 15 * time.Second
 )
 
-var askHeld = nodeFunc("held", feature.ExpiryHolds,
+var askHeld = nodeFunc("held",
 	func(o *Node, _ context.Context, queue string) (time.Duration, error) {
 		return o.Ports.AMQP.Load().Held(queue), nil
 	})
@@ -26,7 +25,7 @@ var askHeld = nodeFunc("held", feature.ExpiryHolds,
 // Held returns how long the AMQP clients of all nodes still hold a queue; see declare.Declarer.Held. overdue is the
 // time since the end of its lifetime.
 func (o *Node) Held(ctx context.Context, k *control.Queue, overdue time.Duration) time.Duration {
-	if !declarer.CanBeHeld(&k.Spec) || o.cluster.Version() < feature.ExpiryHolds {
+	if !declarer.CanBeHeld(&k.Spec) {
 		return 0
 	}
 	ctx, cancel := context.WithTimeout(ctx, amqpAskTimeout)
@@ -46,7 +45,7 @@ func (o *Node) Held(ctx context.Context, k *control.Queue, overdue time.Duration
 
 // endAbandoned may be repeated, because the queue's log decides.
 var endAbandoned = declareOnLeader(leaderCall[none, bool]{
-	name: "endAbandoned", version: feature.DeleteOnCancel, what: "Deleting a queue with its last consumer",
+	name: "endAbandoned",
 	serve: func(l ledQueue, ctx context.Context, _ none) (bool, *wire.Error) {
 		term := l.q.Leadership().Local
 		ended := l.node.cluster.EndAbandoned(ctx, l.q)

@@ -3,7 +3,6 @@ package operations
 import (
 	"context"
 
-	"weida/broker/control"
 	"weida/broker/queue"
 	"weida/broker/wire"
 	"weida/internal/admin/status"
@@ -40,7 +39,7 @@ type lossRequest struct {
 }
 
 var acknowledgeLoss = declareOnLeader(leaderCall[lossRequest, *status.DataLoss]{
-	name: "loss", version: control.MaintenanceVersion, what: "Acknowledging a data-loss event",
+	name:    "loss",
 	changes: func(r lossRequest) bool { return !r.DryRun }, serve: ledQueue.acknowledgeLoss,
 })
 

@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"weida/broker/control"
-	"weida/internal/cluster/feature"
 )
 
 // missedCopy names an exclusive queue that has not got a message which was routed to it.
@@ -15,7 +14,7 @@ type missedCopy struct {
 	Owner control.Exclusive `json:"owner"`
 }
 
-var reportMissedCopy = nodeFunc("missedCopy", feature.MissedCopies,
+var reportMissedCopy = nodeFunc("missedCopy",
 	func(o *Node, _ context.Context, m missedCopy) (none, error) {
 		o.Ports.AMQP.Load().CopyMissed(m.Queue, m.Owner)
 		return none{}, nil
@@ -29,7 +28,7 @@ func (o *Node) ReportMissedCopy(ctx context.Context, uid uint64) bool {
 		q, _ = s.QueueOf(uid)
 		node, _ = s.Node(q.Spec.Lifetime.Exclusive.Node)
 	})
-	if node.Number() == 0 || o.cluster.Version() < feature.MissedCopies {
+	if node.Number() == 0 {
 		return true
 	}
 	ctx, cancel := context.WithTimeout(ctx, ownerAnswerWait)
@@ -38,7 +37,7 @@ func (o *Node) ReportMissedCopy(ctx context.Context, uid uint64) bool {
 	return err == nil
 }
 
-var proposeCopyNote = nodeFunc("copyNote", feature.CopyNotes,
+var proposeCopyNote = nodeFunc("copyNote",
 	func(o *Node, ctx context.Context, note control.CopyNote) (applied bool, _ error) {
 		res, err := o.registry.Propose(ctx, control.Command{CopyNote: &note})
 		return res.Err == nil, err
@@ -47,9 +46,6 @@ var proposeCopyNote = nodeFunc("copyNote", feature.CopyNotes,
 // NoteCopies implements exchange.Options.Note. The link that has failed may be the one to the control leader. Another
 // node then proposes the note.
 func (o *Node) NoteCopies(ctx context.Context, note control.CopyNote) bool {
-	if o.cluster.Version() < feature.CopyNotes {
-		return true
-	}
 	note.Node = o.number()
 	note.Incarnation = o.cluster.Exclusive(0).Incarnation
 	proposer := o.number()

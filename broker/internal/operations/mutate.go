@@ -75,9 +75,6 @@ func (o *Node) Mutate(ctx context.Context, m control.Mutation) (control.Result, 
 	if err := o.admitClient(wait, &m); err != nil {
 		return control.Result{Err: err}, nil
 	}
-	if m.By != "" && !o.cluster.AwaitVersion(wait, control.MaintenanceVersion) {
-		m.By = "" // an older node could not read the entry
-	}
 	res, err := o.commit(ctx, control.Command{Mutation: &m})
 	if k := res.Queue; err == nil && k != nil && k.Metadata.DeletionTimestamp != 0 {
 		// Once the deletion is answered the queue must refuse messages, even before the reconciler runs.
@@ -150,12 +147,9 @@ func validate(m *control.Mutation, c *Config) *control.Error {
 	return nil
 }
 
-// admitClient returns why a mutation of a client, or of a queue with a delivery policy, must not be proposed, or nil.
-// A new cluster raises its version just after its start, so admitClient waits for that until ctx ends.
+// admitClient returns why a mutation must not be proposed, or nil. The cluster may be about to raise its version, so
+// admitClient waits for that until ctx ends.
 func (o *Node) admitClient(ctx context.Context, m *control.Mutation) *control.Error {
-	if m.CheckVersion(control.FirstClusterVersion) == nil {
-		return nil
-	}
 	if err := checkClientKey(m, o.c.Trust); err != nil {
 		return err
 	}
@@ -207,11 +201,6 @@ func (o *Node) Bind(ctx context.Context, c control.Bind, dry bool) (control.Resu
 	if err := c.Validate(); err != nil {
 		return control.Result{Err: err}, nil
 	}
-	if !o.cluster.AwaitVersion(ctx, control.MaintenanceVersion) { // an older node could not read the entry
-		if err := c.CheckVersion(o.cluster.Version()); err != nil {
-			return control.Result{Err: err}, nil
-		}
-	}
 	if dry {
 		return o.registry.TryCommand(control.Command{Bind: &c}), nil
 	}
@@ -236,9 +225,7 @@ func (o *Node) reaches(node uint64) bool {
 	return o.cluster.Peers != nil && o.cluster.Peers.Links().Reachable(raftstore.NodeID(node))
 }
 
-// awaitApplied needs no check of the version, because every node of a cluster with exchanges knows it. The version in
-// effect on this node may be behind that of its registry.
-var awaitApplied = nodeFunc("applied", 0,
+var awaitApplied = nodeFunc("applied",
 	func(o *Node, ctx context.Context, index uint64) (none, error) {
 		ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 		defer cancel()

@@ -1,9 +1,8 @@
 // Package operations does what the admin API and the listeners ask of a node: it reports on the node, changes the
 // registry, and calls other nodes.
 //
-// Each call is declared once, in the file of its subject, with its types, its cluster version and its handler. A
-// nodeCall goes to a given node, and a leaderCall to the node that leads a queue. Either is served without the network
-// if that is this node.
+// Each call is declared once, in the file of its subject, with its types and its handler. A nodeCall goes to a given
+// node, and a leaderCall to the node that leads a queue. Either is served without the network if that is this node.
 package operations
 
 import (
@@ -33,7 +32,6 @@ import (
 	"weida/broker/internal/slownode"
 	"weida/fsync"
 	"weida/internal/admin/status"
-	"weida/internal/cluster/feature"
 	"weida/internal/cluster/kinds"
 	"weida/internal/host/memory"
 	"weida/internal/lists"
@@ -141,18 +139,6 @@ func (o *Node) Done() <-chan struct{} { return o.c.Clients.Context().Done() }
 func (o *Node) Nodes() (nodes []control.Node) {
 	o.registry.Read(func(s *control.State) { nodes = s.Nodes() })
 	return nodes
-}
-
-// Features implements admin.Node.
-func (o *Node) Features(ctx context.Context) []string {
-	if !o.cluster.ReportVersion(ctx, control.MaintenanceVersion) {
-		return nil
-	}
-	features := []string{status.FeatureIdempotencyKeys}
-	if o.cluster.ReportVersion(ctx, feature.HandlerErrors) {
-		features = append(features, status.FeatureHandlerErrors)
-	}
-	return features
 }
 
 // CatchUp implements admin.Node.

@@ -9,7 +9,6 @@ import (
 	"weida/broker/wire"
 	"weida/internal/admin/status"
 	"weida/internal/cluster/capacity"
-	"weida/internal/cluster/feature"
 	"weida/internal/protocol/retry"
 	"weida/internal/protocol/routing"
 )
@@ -28,7 +27,7 @@ func pauseOf(s *queue.State, now uint64) *status.Pause {
 }
 
 var pause = declareOnLeader(leaderCall[status.PauseRequest, status.PauseResponse]{
-	name: "pause", version: feature.Levers, what: "Pausing a queue", serve: ledQueue.pause,
+	name: "pause", serve: ledQueue.pause,
 	changes: func(r status.PauseRequest) bool { return !r.DryRun },
 })
 

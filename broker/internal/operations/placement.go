@@ -7,13 +7,11 @@ import (
 
 	"weida/broker/control"
 	"weida/internal/admin/status"
-	"weida/internal/cluster/feature"
 	"weida/internal/cluster/placement"
 )
 
 // SetPlacement implements admin.Node.
 func (o *Node) SetPlacement(ctx context.Context, c control.SetPlacement) (control.Result, error) {
-	o.cluster.AwaitVersion(ctx, feature.Placement) // Check says why the wait has failed
 	if err := c.Check(o.cluster.Version()); err != nil {
 		return control.Result{Err: err}, nil
 	}

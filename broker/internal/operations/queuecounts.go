@@ -11,13 +11,12 @@ import (
 	"weida/broker/internal/traffic"
 	"weida/broker/wire"
 	"weida/internal/admin/status"
-	"weida/internal/cluster/feature"
 )
 
 // This file reports the counts of queues to those who poll them. It commits nothing, so an idle queue stays quiescent.
 
 var countOne = declareOnLeader(leaderCall[none, status.QueueCounts]{
-	name: "queueCounts", version: feature.PolledCounts, what: "Polling a queue's counts",
+	name: "queueCounts",
 	serve: func(l ledQueue, _ context.Context, _ none) (status.QueueCounts, *wire.Error) {
 		k, exists := l.node.registry.QueueOf(uint64(l.q.ID()))
 		if !exists {
@@ -46,7 +45,7 @@ func (o *Node) QueueCounts(ctx context.Context, uid uint64) (status.QueueCounts,
 	return counts, err
 }
 
-var countLed = nodeFunc("ledCounts", feature.PolledCounts,
+var countLed = nodeFunc("ledCounts",
 	func(o *Node, _ context.Context, _ none) ([]status.QueueCounts, error) {
 		queues, reached := o.registry.Copy().Queues, o.reachedNodes()
 		list := make([]status.QueueCounts, 0, len(queues)/max(len(reached), 1))

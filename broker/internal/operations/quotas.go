@@ -9,11 +9,10 @@ import (
 	"weida/broker/internal/quota"
 	"weida/broker/queue"
 	"weida/internal/admin/status"
-	"weida/internal/cluster/feature"
 	"weida/raftstore"
 )
 
-var reportSizes = nodeFunc("quotaSizes", feature.Quotas,
+var reportSizes = nodeFunc("quotaSizes",
 	func(o *Node, _ context.Context, _ none) (quota.Report, error) { return o.c.Quotas.Report(), nil })
 
 // NewLedger returns the ledger of a node. node returns the node's operations, which need the ledger to be made.

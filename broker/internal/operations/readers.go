@@ -10,7 +10,6 @@ import (
 	"weida/broker/queue"
 	"weida/broker/wire"
 	"weida/internal/admin/status"
-	"weida/internal/cluster/feature"
 	"weida/internal/protocol/retry"
 )
 
@@ -44,7 +43,7 @@ func (o *Node) LocalReaders(uid uint64) []status.Reader {
 }
 
 var listReaders = declareOnLeader(leaderCall[status.ReadersQuery, status.ReaderDetails]{
-	name: "listReaders", version: feature.ReaderHolders, what: "Describing readers", serve: ledQueue.listReaders,
+	name: "listReaders", serve: ledQueue.listReaders,
 })
 
 // Readers implements httpapi.ReaderOperations.
@@ -87,7 +86,7 @@ type closeReaderRequest struct {
 }
 
 var closeReader = declareOnLeader(leaderCall[closeReaderRequest, status.CloseResponse]{
-	name: "closeReader", version: feature.ReaderHolders, what: "Closing a reader", serve: ledQueue.closeReader,
+	name: "closeReader", serve: ledQueue.closeReader,
 	changes: func(r closeReaderRequest) bool { return !r.DryRun }, // a repeat would close the next reader
 })
 
@@ -111,7 +110,7 @@ func (l ledQueue) closeReader(ctx context.Context, r closeReaderRequest) (a stat
 }
 
 var leaseReader = declareOnLeader(leaderCall[status.ReaderLeaseCall, status.ReaderLease]{
-	name: "leaseReader", version: feature.ReaderHolders, what: "A lease on a reader's name", serve: ledQueue.leaseReader,
+	name: "leaseReader", serve: ledQueue.leaseReader,
 })
 
 // LeaseReader implements httpapi.ReaderOperations.
@@ -181,7 +180,7 @@ type originRequest struct {
 }
 
 var setHistoryOrigin = declareOnLeader(leaderCall[originRequest, none]{
-	name: "setHistoryOrigin", version: feature.HistoryOrigins, what: "Keeping the cursors of a restored history",
+	name: "setHistoryOrigin",
 	serve: func(l ledQueue, ctx context.Context, r originRequest) (none, *wire.Error) {
 		_, _, err := l.q.History()
 		if err == nil && !r.DryRun {
@@ -198,7 +197,7 @@ func (o *Node) SetHistoryOrigin(ctx context.Context, uid uint64, origin status.H
 }
 
 var historyOrigins = declareOnLeader(leaderCall[none, status.HistoryOrigins]{
-	name: "historyOrigins", version: feature.HistoryOrigins, what: "Listing the origins of a history",
+	name:  "historyOrigins",
 	serve: ledQueue.historyOrigins,
 })
 

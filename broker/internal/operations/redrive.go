@@ -16,7 +16,6 @@ import (
 	"weida/broker/wire"
 	"weida/internal/admin/status"
 	"weida/internal/cluster/capacity"
-	"weida/internal/cluster/feature"
 	"weida/internal/host/wait"
 	"weida/internal/protocol/retry"
 )
@@ -58,14 +57,8 @@ func (o *Node) redriveParts(ctx context.Context, r status.Redrive, loads map[str
 		Queue: k.Metadata.Name, Targets: map[string]uint64{}, Skipped: map[string]uint64{}, Next: r.Start, End: r.End,
 		DryRun: r.DryRun,
 	}
-	if !o.cluster.AwaitVersion(ctx, control.DeliveryVersion) {
-		return res, o.needsUpgrade("A redrive", control.DeliveryVersion)
-	}
 	if k.Spec.Stream {
 		return res, &wire.Error{Code: wire.IsStream, Detail: "`weida replay` publishes its messages again"}
-	}
-	if err := o.checkAllowDrops(ctx, r.AllowDrops); err != nil {
-		return res, err
 	}
 	req := mover.RedriveRequest{
 		To: r.To, Allowed: r.Allowed, Denied: r.Denied, From: r.From, DryRun: r.DryRun, AllowDrops: r.AllowDrops,
@@ -101,14 +94,6 @@ func (o *Node) redriveParts(ctx context.Context, r status.Redrive, loads map[str
 	return res, nil
 }
 
-// checkAllowDrops refuses the option while a leader may not know it.
-func (o *Node) checkAllowDrops(ctx context.Context, allow bool) error {
-	if allow && !o.cluster.AwaitVersion(ctx, feature.AllowDrops) {
-		return o.needsUpgrade("Allowing drops", feature.AllowDrops)
-	}
-	return nil
-}
-
 func (o *Node) targetOf(name string, allowDrops bool) capacity.Target {
 	k, _ := o.registry.Queue(name) // a queue that is gone has no bounds
 	return capacity.Target{Queue: &k, AllowDrops: allowDrops}
@@ -127,7 +112,7 @@ func loadOfCost(messages, cost uint64) capacity.Load {
 }
 
 var bodyBytes = declareOnLeader(leaderCall[struct{}, uint64]{
-	name: "bodyBytes", version: feature.BodyBytes, what: "Counting bodies",
+	name:  "bodyBytes",
 	serve: func(l ledQueue, _ context.Context, _ struct{}) (uint64, *wire.Error) { return l.q.BodyBytes(), nil },
 })
 
@@ -140,7 +125,7 @@ func (o *Node) previewTarget(ctx context.Context, t capacity.Target, added capac
 	if t.IsBounded() {
 		has = capacity.ContentsOf(new(o.liveAnywhere(ctx, t.Queue.Metadata.UID)))
 	}
-	if t.Queue.Spec.Delivery.MaxLengthBytes != 0 && has.Backlog.Bytes > 0 && o.cluster.Version() >= feature.BodyBytes {
+	if t.Queue.Spec.Delivery.MaxLengthBytes != 0 && has.Backlog.Bytes > 0 {
 		if n, err := bodyBytes.onLeader(ctx, o, t.Queue.Metadata.UID, struct{}{}); err == nil {
 			has.Backlog = has.Backlog.WithBodyBytes(n)
 		}
@@ -205,7 +190,7 @@ func (o *Node) redriveAt(ctx context.Context, node, uid uint64, req mover.Redriv
 }
 
 var redrive = declare(nodeCall[mover.RedriveRequest, mover.RedriveResult]{
-	name: "redrive", version: control.DeliveryVersion,
+	name: "redrive",
 	serve: func(o *Node, ctx context.Context, uid uint64, req mover.RedriveRequest) (mover.RedriveResult, error) {
 		return o.redriveHere(ctx, uid, req), nil
 	},
@@ -215,7 +200,7 @@ var redrive = declare(nodeCall[mover.RedriveRequest, mover.RedriveResult]{
 func (o *Node) redriveHere(ctx context.Context, uid uint64, req mover.RedriveRequest) mover.RedriveResult {
 	o.wake(ctx, uid)
 	q := o.openQueue(uid)
-	if q == nil || o.cluster.Version() < control.DeliveryVersion {
+	if q == nil {
 		return mover.RedriveResult{Code: wire.LedElsewhere}
 	}
 	// The caller's registry may be ahead of this one, and a target that is unknown here would be skipped.
@@ -224,14 +209,12 @@ func (o *Node) redriveHere(ctx context.Context, uid uint64, req mover.RedriveReq
 	if o.registry.AwaitIndex(wait, slices.Max(slices.Concat(req.Allowed, req.Denied, []uint64{req.To}))) != nil {
 		return mover.RedriveResult{Code: wire.LedElsewhere}
 	}
-	if o.cluster.Version() >= feature.TargetDrops {
-		req.AskDrops = o.askDrops
-	}
+	req.AskDrops = o.askDrops
 	return o.cluster.Movers.Redrive(ctx, q, req)
 }
 
 var countDrops = declareOnLeader(leaderCall[none, status.Drops]{
-	name: "countDrops", version: feature.TargetDrops, what: "Checking a target",
+	name: "countDrops",
 	serve: func(l ledQueue, ctx context.Context, _ none) (status.Drops, *wire.Error) {
 		if err := l.confirmLeadership(ctx); err != nil {
 			return status.Drops{}, err
@@ -256,7 +239,7 @@ type holdRequest struct {
 }
 
 var hold = declareOnLeader(leaderCall[holdRequest, uint64]{
-	name: "hold", version: control.MaintenanceVersion, what: "Holding dead letters", serve: ledQueue.holdMoves,
+	name: "hold", serve: ledQueue.holdMoves,
 })
 
 // HoldMoves implements admin.Node.

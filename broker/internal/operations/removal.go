@@ -5,7 +5,6 @@ import (
 	"sync"
 	"time"
 
-	"weida/broker/control"
 	"weida/broker/internal/amqp"
 	"weida/internal/host/wait"
 )
@@ -47,9 +46,6 @@ func (d *clientDrains) finish(node uint64) {
 // DrainClientsOf implements control.Options.DrainClients. Only AMQP clients need the time: the others resume their
 // deliveries through another node.
 func (o *Node) DrainClientsOf(node uint64) bool {
-	if o.cluster.Version() < control.MaintenanceVersion {
-		return true // no node serves AMQP yet
-	}
 	isNew, done := o.drains.begin(node)
 	if isNew {
 		o.cluster.Go(func(ctx context.Context) {
@@ -63,7 +59,7 @@ func (o *Node) DrainClientsOf(node uint64) bool {
 }
 
 // closeAMQP ends a node's AMQP connections as a stop does.
-var closeAMQP = nodeFunc("closeAMQP", control.MaintenanceVersion,
+var closeAMQP = nodeFunc("closeAMQP",
 	func(o *Node, _ context.Context, _ none) (none, error) {
 		_ = o.Ports.AMQP.Load().Close() // the node returns the error when it stops
 		return none{}, nil

@@ -9,20 +9,16 @@ import (
 	"weida/broker/wire"
 	"weida/internal/admin/status"
 	"weida/internal/cluster/capacity"
-	"weida/internal/cluster/feature"
 )
 
 // This file searches messages, and removes or moves selected ones.
 
 var searchMessages = declareOnLeader(leaderCall[status.SearchQuery, status.SearchResult]{
-	name: "search", version: feature.Levers, what: "A search", serve: ledQueue.search,
+	name: "search", serve: ledQueue.search,
 })
 
 // Search implements admin.Node.
 func (o *Node) Search(ctx context.Context, uid uint64, q status.SearchQuery) (status.SearchResult, error) {
-	if len(q.AlsoContains)+len(q.AlsoMatches) > 0 && !o.cluster.AwaitVersion(ctx, feature.RepeatedConditions) {
-		return status.SearchResult{}, o.needsUpgrade("A search for several texts or patterns", feature.RepeatedConditions)
-	}
 	return searchMessages.onLeader(ctx, o, uid, q)
 }
 
@@ -50,7 +46,7 @@ type selectionReply struct {
 }
 
 var takeSelection = declareOnLeader(leaderCall[status.SelectionRequest, selectionReply]{
-	name: "selection", version: feature.Levers, what: "Removing or moving messages", serve: ledQueue.takeSelection,
+	name: "selection", serve: ledQueue.takeSelection,
 	changes: func(r status.SelectionRequest) bool { return !r.DryRun },
 })
 
@@ -58,9 +54,6 @@ var takeSelection = declareOnLeader(leaderCall[status.SelectionRequest, selectio
 func (o *Node) TakeSelection(ctx context.Context, uid uint64, r status.SelectionRequest) (
 	status.SelectionResponse, error,
 ) {
-	if err := o.checkAllowDrops(ctx, r.AllowDrops); err != nil {
-		return status.SelectionResponse{}, err
-	}
 	reply, err := takeSelection.onLeader(ctx, o, uid, r)
 	if reply.Code != 0 {
 		err = &wire.Error{Code: reply.Code, Detail: reply.Detail}

@@ -4,7 +4,6 @@ import (
 	"context"
 
 	"weida/broker/internal/slownode"
-	"weida/internal/cluster/feature"
 )
 
 // slowRequest carries a node's report to another node's monitor.
@@ -13,7 +12,7 @@ type slowRequest struct {
 	Report slownode.Report `json:"report"`
 }
 
-var exchangeReports = nodeFunc("slow", feature.SlowNodes,
+var exchangeReports = nodeFunc("slow",
 	func(o *Node, _ context.Context, r slowRequest) (slownode.Report, error) {
 		return o.slow.Receive(r.From, r.Report), nil
 	})

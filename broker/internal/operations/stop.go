@@ -23,7 +23,7 @@ const (
 	othersPoll    = 50 * time.Millisecond
 )
 
-var hasAMQPConnections = nodeFunc("hasConnections", 0, func(o *Node, _ context.Context, _ none) (bool, error) {
+var hasAMQPConnections = nodeFunc("hasConnections", func(o *Node, _ context.Context, _ none) (bool, error) {
 	return o.Ports.AMQP.Load().HasConnections(), nil
 })
 
@@ -38,7 +38,7 @@ func (o *Node) AwaitStoppingNodes(began time.Time, stopping func(raftstore.NodeI
 		}
 		ctx, cancel := context.WithTimeout(ctx, amqpAskTimeout)
 		defer cancel()
-		has, _ := hasAMQPConnections.on(ctx, o, n.Number(), none{}) // an older node does not know the question
+		has, _ := hasAMQPConnections.on(ctx, o, n.Number(), none{}) // a node that does not answer is not waited for
 		return has
 	}
 	away := func(n control.Node) bool { return !o.reaches(n.Number()) || stopping(raftstore.NodeID(n.Number())) }

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"weida/broker/wire"
-	"weida/internal/cluster/feature"
 	"weida/internal/host/wait"
 )
 
@@ -13,7 +12,7 @@ import (
 const tooLargePause = time.Second
 
 var countTooLarge = declareOnLeader(leaderCall[uint64, none]{
-	name: "countTooLarge", version: feature.ReportedRefusals, what: "Counting refused messages",
+	name:    "countTooLarge",
 	changes: func(uint64) bool { return true },
 	serve: func(l ledQueue, _ context.Context, n uint64) (none, *wire.Error) {
 		l.q.CountTooLarge(n)

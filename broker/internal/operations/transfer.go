@@ -10,7 +10,6 @@ import (
 	"weida/broker/internal/registry"
 	"weida/broker/wire"
 	"weida/internal/admin/status"
-	"weida/internal/cluster/feature"
 	"weida/raftstore"
 )
 
@@ -127,7 +126,7 @@ func (o *Node) placeLeader(ctx context.Context, group, to uint64) (bool, error) 
 }
 
 // leaderPlacement returns a queue's placement with a chosen leader. It returns nil if the group is not a replicated
-// queue. Below feature.ChosenLeaders it also does if that node is already meant to lead.
+// queue.
 func leaderPlacement(s *control.State, group, to uint64) (*control.Place, error) {
 	q, ok := s.QueueOf(group)
 	if !ok {
@@ -135,12 +134,10 @@ func leaderPlacement(s *control.State, group, to uint64) (*control.Place, error)
 	}
 	place := &control.Place{
 		Kind: control.KindQueue, UID: q.Metadata.UID, Generation: q.Metadata.Generation, Epoch: q.Status.Epoch,
-	}
-	if s.ClusterVersion() >= feature.ChosenLeaders {
-		place.Reason = control.MoveChosenLeader
+		Reason: control.MoveChosenLeader,
 	}
 	for _, r := range q.Status.Placement {
-		if r.Owner || r.Lead && r.Number == to && place.Reason == "" {
+		if r.Owner {
 			return nil, nil
 		}
 		place.Want = append(place.Want, control.Spot{Number: r.Number, Lead: r.Number == to})

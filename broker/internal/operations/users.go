@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"weida/broker/connector/driver"
-	"weida/broker/control"
 	"weida/broker/endpoint"
 	"weida/broker/engine"
 	"weida/broker/internal/access"
@@ -20,11 +19,8 @@ import (
 
 // This file lists the subscriptions and producer ids of a queue.
 
-// aboutUsers is the subject of the error about a cluster whose version is too low for the calls about users.
-const aboutUsers = "Listing and deleting subscriptions and producers"
-
 var listSubscriptions = declareOnLeader(leaderCall[status.UsersPage, status.SubscriptionList]{
-	name: "subscriptions", version: control.DeliveryVersion, what: aboutUsers,
+	name: "subscriptions",
 	serve: func(l ledQueue, _ context.Context, p status.UsersPage) (status.SubscriptionList, *wire.Error) {
 		return l.node.subscriptionList(pageOf(l.q.Subscriptions(), p)), nil
 	},
@@ -37,7 +33,7 @@ type producerPage struct {
 }
 
 var listProducers = declareOnLeader(leaderCall[status.UsersPage, producerPage]{
-	name: "producers", version: control.DeliveryVersion, what: aboutUsers,
+	name: "producers",
 	serve: func(l ledQueue, _ context.Context, p status.UsersPage) (producerPage, *wire.Error) {
 		list := l.node.producerList(pageOf(l.q.Producers(l.term), p))
 		return producerPage{list, lowsOf(l.q, list.Items)}, nil

@@ -7,7 +7,6 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"weida/broker/control"
 	"weida/broker/engine"
 	"weida/broker/wire"
 	"weida/internal/admin/status"
@@ -23,7 +22,7 @@ var endSubscriptions, endProducers = declareEnd("endSubscriptions"), declareEnd(
 
 func declareEnd(name string) leaderCall[status.EndRequest, []string] {
 	return declareOnLeader(leaderCall[status.EndRequest, []string]{
-		name: name, version: control.DeliveryVersion, what: aboutUsers, serve: ledQueue.end,
+		name: name, serve: ledQueue.end,
 		changes: func(r status.EndRequest) bool { return !r.DryRun },
 	})
 }

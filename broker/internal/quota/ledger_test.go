@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"weida/broker/control"
-	"weida/internal/cluster/feature"
 )
 
 const (
@@ -42,7 +41,7 @@ func startCluster(t *testing.T) *cluster {
 			t.Fatal(res.Err)
 		}
 	}
-	apply(control.Command{Raise: &control.Raise{To: feature.Quotas}})
+	apply(control.Command{Raise: &control.Raise{To: control.MaxClusterVersion}})
 	for i := range nodes {
 		apply(control.Command{Mutation: &control.Mutation{
 			Verb: control.Create, Kind: control.KindQueue, Name: string(rune('a' + i)), Queue: new(control.QueueSpec), At: 1,

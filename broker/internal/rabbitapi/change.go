@@ -11,26 +11,12 @@ import (
 	"github.com/go-json-experiment/json"
 
 	"weida/broker/internal/httpapi"
-	"weida/broker/wire"
 	"weida/internal/admin/status"
-	"weida/internal/cluster/feature"
 	"weida/internal/host/wait"
 )
 
 // bodyMax limits the body of a request about one resource, in bytes.
 const bodyMax = 256 << 10
-
-// checkVersion refuses a change in a cluster that cannot store it as it was written.
-func (r *request) checkVersion() error {
-	if r.o.Node.Registry().ClusterVersion < feature.Definitions {
-		_ = r.catchUp() // the version may have been raised just now
-	}
-	if version := r.o.Node.Registry().ClusterVersion; version < feature.Definitions {
-		return httpapi.Refuse(http.StatusBadRequest, wire.NeedsUpgrade, "changes through RabbitMQ's management API need "+
-			"cluster version %d, and the cluster has version %d; upgrade all nodes", feature.Definitions, max(version, 1))
-	}
-	return nil
-}
 
 // largeBodiesMax limits the requests whose bodies may have more than bodyMax bytes and are in memory.
 const largeBodiesMax = 2

@@ -29,9 +29,6 @@ func (r *request) channels() error {
 	var list []channel
 	for i := range connections {
 		c := &connections[i]
-		if len(c.channelNumbers) != c.Channels {
-			return unavailable("the node %s runs an earlier release, which does not list its channels", c.Node)
-		}
 		details := &connectionDetails{Name: c.Name, PeerHost: c.PeerHost, PeerPort: c.PeerPort}
 		for _, number := range c.channelNumbers {
 			list = append(list, channel{

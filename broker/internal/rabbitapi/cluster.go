@@ -1,10 +1,6 @@
 package rabbitapi
 
-import (
-	"cmp"
-
-	"weida/internal/cluster/feature"
-)
+import "cmp"
 
 // imitatedVersion is the release of RabbitMQ whose API this is.
 const imitatedVersion = "4.2.0"
@@ -83,13 +79,9 @@ func (r *request) featureFlags() error {
 		Docs        string `json:"doc_url"`
 		Provider    string `json:"provided_by"`
 	}
-	streams := "enabled"
-	if r.o.Node.Registry().ClusterVersion < feature.History {
-		streams = "disabled"
-	}
 	flags := []flag{
 		{"quorum_queue", "enabled", "required", "Queues of the type quorum", "", "rabbit"},
-		{"stream_queue", streams, "required", "Queues of the type stream", "", "rabbit"},
+		{"stream_queue", "enabled", "required", "Queues of the type stream", "", "rabbit"},
 	}
 	return writeItems(r, flags, func(f flag) string { return f.Name })
 }

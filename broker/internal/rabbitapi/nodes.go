@@ -33,7 +33,7 @@ type process struct {
 	Partitions      []string `json:"partitions"` // none, because a minority decides nothing
 }
 
-// processOf returns nil for a node that does not answer, or runs an earlier release.
+// processOf returns nil for a node that does not answer.
 func processOf(f *status.Facts) *process {
 	p := &f.Process
 	if p.ID == 0 {

@@ -10,8 +10,6 @@ import (
 	"weida/broker/control"
 	"weida/broker/internal/access"
 	"weida/broker/internal/httpapi"
-	"weida/broker/wire"
-	"weida/internal/admin/adminclient"
 	"weida/internal/admin/definitions"
 	"weida/internal/protocol/routing"
 	"weida/internal/rabbitspec"
@@ -96,10 +94,7 @@ func (r *request) read(rows []queueRow, needed bool) []reading {
 	return r.meter.read(r.ctx, queues, needed)
 }
 
-func notCounted(q queueRow, err error) error {
-	if adminclient.HasCode(err, wire.NeedsUpgrade) {
-		return unavailable("%v", err)
-	}
+func notCounted(q queueRow) error {
 	return unavailable("no leader of the queue %s answers, so its counts are not known; `weida status` says why",
 		httpapi.Quoted(q.Metadata.Name))
 }
@@ -124,7 +119,7 @@ func (r *request) queues() error {
 			continue
 		}
 		if needed && reading.now == nil {
-			return notCounted(rows[i], reading.err)
+			return notCounted(rows[i])
 		}
 		rows[left], readings[left] = rows[i], reading
 		left++
@@ -142,7 +137,7 @@ func (r *request) queue() error {
 	case reading.deleted():
 		return notFound("queue", row.Metadata.Name)
 	case reading.now == nil:
-		return notCounted(row, reading.err)
+		return notCounted(row)
 	default:
 		return write(r, r.newQueueView().of(row, reading))
 	}

@@ -58,7 +58,7 @@ func unsupported(method string, segments []string) error {
 	command := cmp.Or(commands[method+" "+segments[0]], commands["* "+segments[0]], "weida --help")
 	no := httpapi.Refuse(http.StatusNotFound, wire.BadRequest,
 		"weida serves only a part of RabbitMQ's management API, and not %s %s; use `%s`", status.Clip(method),
-		status.Clip(Prefix+strings.Join(segments, "/")), command)
+		status.Clip(httpapi.RabbitMQPrefix+strings.Join(segments, "/")), command)
 	if method != http.MethodGet {
 		no.Status, no.Allow = http.StatusMethodNotAllowed, "GET, HEAD"
 	}

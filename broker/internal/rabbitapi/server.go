@@ -27,9 +27,6 @@ import (
 	"weida/internal/rabbitspec"
 )
 
-// Prefix begins the path of every route.
-const Prefix = "/api/"
-
 // Node is what the routes need of a node. Package operations implements it.
 type Node interface {
 	Registry() status.Registry
@@ -104,7 +101,6 @@ type route struct {
 var routes = slices.Concat(monitoringRoutes, topologyRoutes, accessRoutes, policyRoutes("policies", false),
 	policyRoutes("operator-policies", true))
 
-// monitoringRoutes work at every cluster version. The changes of the other routes pass checkVersion.
 var monitoringRoutes = []route{
 	{"GET", "overview", (*request).overview},
 	{"GET", "cluster-name", (*request).clusterName},
@@ -142,7 +138,7 @@ var monitoringRoutes = []route{
 
 // Serve answers a request whose caller is known. An error is a *httpapi.Refusal, and nothing has been sent then.
 // It is no method, because the methods of Server would be part of the API of package admin.
-func Serve(s *Server, w http.ResponseWriter, c *httpapi.Call) (err error) {
+func (s *Server) Serve(w http.ResponseWriter, c *httpapi.Call) (err error) {
 	r := &request{Server: s, w: w, call: c, ctx: c.Context()}
 	if r.who, err = c.Principal(); err != nil {
 		return err
@@ -154,17 +150,13 @@ func Serve(s *Server, w http.ResponseWriter, c *httpapi.Call) (err error) {
 	if httpapi.Reads(c.Request) {
 		method = http.MethodGet
 	}
-	segments := strings.Split(strings.TrimSuffix(strings.TrimPrefix(c.URL.EscapedPath(), Prefix), "/"), "/")
+	segments := strings.Split(strings.TrimSuffix(strings.TrimPrefix(c.URL.EscapedPath(), httpapi.RabbitMQPrefix), "/"),
+		"/")
 	nameDefaultExchange(segments)
-	for i, rt := range routes {
+	for _, rt := range routes {
 		if pattern := strings.Split(rt.path, "/"); rt.method == method && fits(pattern, segments) {
 			if err := r.readPath(pattern, segments); err != nil {
 				return err
-			}
-			if method != http.MethodGet && i >= len(monitoringRoutes) {
-				if err := r.checkVersion(); err != nil {
-					return err
-				}
 			}
 			return rt.serve(r)
 		}

@@ -56,8 +56,7 @@ func (p *producer) receiveNow(ctx context.Context, r *wire.Reader, data []byte) 
 		f, size := r.NextIn(data[n:])
 		m, ok := f.(*wire.Publish)
 		if !ok || m.Large || m.OriginalLength > wire.InlineMax || p.engine.AwaitsConsumers(m) || p.awaitsRestore() ||
-			p.session.needsUpgrade(m) || p.session.ignoresPriority(m) || p.engine.CheckOrder(m.Seq) != nil ||
-			p.needsSecondLook(m) {
+			p.engine.CheckOrder(m.Seq) != nil || p.needsSecondLook(m) {
 			break
 		}
 		if p.batchFull(m) && !p.tryPropose() {

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"math"
 	"sync"
 	"sync/atomic"
@@ -15,7 +14,6 @@ import (
 	"weida/broker/internal/channel"
 	"weida/broker/queue"
 	"weida/broker/wire"
-	"weida/internal/cluster/feature"
 	"weida/internal/host/memory"
 	"weida/internal/host/slowlock"
 )
@@ -215,14 +213,9 @@ func (s *session) openConsumer(ctx context.Context, open wire.OpenConsumer) (*co
 		c.engine.DelayAccepts()
 	}
 	if open.Exclusive {
-		s.awaitVersion(ctx, feature.ExclusiveConsumers) // the client may have learned of the version before this node
 		c.engine.SetExclusive()
 	}
 	if open.Type() == wire.TypeOpenPaced {
-		if s.awaitVersion(ctx, feature.PacedConsumers); s.server.o.ClusterVersion() < feature.PacedConsumers {
-			return nil, &wire.Error{Code: wire.NeedsUpgrade, Detail: fmt.Sprintf(
-				"A consumer with a window or a priority needs cluster version %d", feature.PacedConsumers)}
-		}
 		if open.Subscription != wire.PullSubscription || open.Owner == "" { // basic.get only names its owner
 			c.window.start(open.Window)
 			c.requests.mayLower = open.Owner != ""

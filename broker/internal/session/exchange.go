@@ -106,13 +106,7 @@ func (s *session) produceToExchange(ctx context.Context, stream channel.Stream, 
 func (p *exchangeProducer) open(f wire.OpenExchange) (refused *wire.Error) {
 	s := p.session
 	s.server.o.Access.AwaitClients(p.reading) // the registry has been read by then
-	s.awaitVersion(p.reading, wire.MaintenanceVersion)
-	if version := s.server.o.ClusterVersion(); version < wire.MaintenanceVersion {
-		refused = &wire.Error{Code: wire.NeedsUpgrade, Detail: fmt.Sprintf(
-			"Exchanges need cluster version %d, and this node knows of version %d", wire.MaintenanceVersion, version)}
-	} else {
-		p.publisher, refused = s.server.o.Exchanges.Open(p.reading, f, s.owner)
-	}
+	p.publisher, refused = s.server.o.Exchanges.Open(p.reading, f, s.owner)
 	if why := p.whyEnded(); why != nil {
 		return why
 	}

@@ -14,7 +14,6 @@ import (
 	"weida/broker/internal/channel"
 	"weida/broker/internal/transport"
 	"weida/broker/wire"
-	"weida/internal/cluster/feature"
 	"weida/internal/host/wait"
 )
 
@@ -112,8 +111,6 @@ func (s *session) forward(
 	r := &relay{session: s, queue: n.queue, down: down}
 	if open, ok := first.(*wire.OpenProducer); ok {
 		r.anonymous = open.Producer == ""
-		// Below that version no queue has a codec, and the leader may not know OPEN_COMPRESSING.
-		open.Compresses = open.Compresses && s.server.o.ClusterVersion() >= wire.MaintenanceVersion
 		if r.anonymous && !open.Compresses { // the older frames have an instance only with an id
 			open.Instance, open.Resume = 0, 0
 		}
@@ -226,10 +223,7 @@ func (r *relay) openAt(ctx context.Context, first wire.Frame, to *wire.Redirect)
 	stop := context.AfterFunc(ctx, func() { up.CancelRead(0); up.CancelWrite(0) })
 	defer stop()
 	r.up, r.conn, r.theirs = up, conn, theirs
-	client := wire.Forwarded{Client: [32]byte(r.key)}
-	if r.server.o.ClusterVersion() >= feature.Holders {
-		client.From = r.from
-	}
+	client := wire.Forwarded{Client: [32]byte(r.key), From: r.from}
 	if _, err := up.Write(wire.Append(wire.Append(nil, &client), first)); err != nil {
 		return nil, nil, err
 	}

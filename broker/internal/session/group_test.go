@@ -78,7 +78,7 @@ func queueOptions(name string, id raftstore.GroupID, spec control.QueueSpec, clo
 func newScriptedGroupWith(t testingT, spec control.QueueSpec, clock engine.Clock) *scriptedGroup {
 	t.Helper()
 	d := &scriptedGroup{t: t}
-	d.version.Store(control.FirstClusterVersion)
+	d.version.Store(control.MaxClusterVersion)
 	o := queueOptions("demo", 9, spec, clock)
 	o.ClusterVersion = d.version.Load
 	d.q = engine.New(o)

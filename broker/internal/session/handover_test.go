@@ -12,8 +12,6 @@ import (
 	"github.com/quic-go/quic-go"
 
 	"weida/broker/endpoint"
-	"weida/broker/internal/access"
-	"weida/broker/internal/channel"
 	"weida/broker/wire"
 	"weida/internal/host/socket"
 	"weida/internal/testbed/virtual"
@@ -120,35 +118,6 @@ func TestForwarderGivesUpALeavingNode(t *testing.T) {
 			t.Errorf("the stream ends with %v", why)
 		}
 	})
-}
-
-// joiningQueues is the registry of a node that learns of all queues and of the cluster version when it catches up.
-type joiningQueues struct {
-	*fakeQueues
-	join func()
-}
-
-func (q joiningQueues) CatchUp(context.Context) bool { q.join(); return true }
-
-// discardingStream takes the error frame of a stream that is refused.
-type discardingStream struct{ channel.Stream }
-
-func (discardingStream) Write(b []byte) (int, error) { return len(b), nil }
-
-// A consumer would lose its open deliveries if the node forwarded its first frame without the token.
-func TestJoiningNodeForwardsTheToken(t *testing.T) {
-	t.Parallel()
-	d := newScriptedGroup(t, 3)
-	key := endpoint.Fingerprint{1}
-	d.server.o.Access = access.NewTable(endpoint.NewTrust(map[endpoint.Fingerprint]endpoint.Role{key: endpoint.RoleAdmin}))
-	d.server.locator.queues = joiningQueues{&d.queues, func() { d.version.Store(wire.MaintenanceVersion) }}
-	d.server.locator.router = secondNode{}
-	d.server.StopForwarding() // the frame is not sent
-	s := &session{server: d.server, caller: caller{key: key, single: true, throttle: newThrottle()}}
-	open := &wire.OpenConsumer{Queue: "far", Notices: true, Withdraws: true, Token: 7}
-	if s.admit(t.Context(), discardingStream{}, nil, open, new(cleanup)); open.Token != 7 {
-		t.Errorf("the frame has become %+v", open)
-	}
 }
 
 // A forwarded stream wakes up when work ends, and must then find that forwarding has ended too.

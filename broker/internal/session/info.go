@@ -6,7 +6,6 @@ import (
 	"weida/broker/engine"
 	"weida/broker/queue"
 	"weida/broker/wire"
-	"weida/internal/cluster/feature"
 )
 
 // describer makes the MESSAGE_INFO frames for messages that were looked up at about the same time.
@@ -22,7 +21,7 @@ func (d describer) age(m *queue.Message) uint64 { return d.now - min(d.now, m.Pu
 // leftByPolicy returns the rest of the time to live that the policy gives a message, or 0 if it gives none.
 func (d describer) leftByPolicy(m *queue.Message) uint64 {
 	ttl := cmp.Or(m.SparedTTL, d.ttl)
-	if d.ttl == 0 || m.SparedTTL > feature.LongTimeMaxMS {
+	if d.ttl == 0 || m.SparedTTL > wire.LongTimeMaxMS {
 		return 0
 	}
 	return max(ttl-min(ttl, d.age(m)), 1)
@@ -38,7 +37,7 @@ func (d describer) describe(m *queue.Message) wire.MessageInfo {
 		ttl += m.Published - min(m.Published, d.now)
 	}
 	return wire.MessageInfo{
-		Offset: m.Offset, Delay: min(delay, feature.LongTimeMaxMS), TTL: min(ttl, feature.LongTimeMaxMS),
+		Offset: m.Offset, Delay: min(delay, wire.LongTimeMaxMS), TTL: min(ttl, wire.LongTimeMaxMS),
 		Dead: m.Dead.String(),
 	}
 }
@@ -46,7 +45,7 @@ func (d describer) describe(m *queue.Message) wire.MessageInfo {
 // forBackup keeps a message's own time to live apart from the policy's, which may change after a restore.
 func (d describer) forBackup(m *queue.Message) *wire.BackupInfo {
 	_, ttl := m.Remaining(d.now)
-	info := &wire.BackupInfo{OwnTTL: min(ttl, feature.LongTimeMaxMS), UntrustedOrigin: !m.TrustedOrigin}
+	info := &wire.BackupInfo{OwnTTL: min(ttl, wire.LongTimeMaxMS), UntrustedOrigin: !m.TrustedOrigin}
 	if d.ttl > 0 {
 		info.Age = max(d.age(m), 1)
 		if m.SparedTTL != 0 {

@@ -9,7 +9,6 @@ import (
 	"weida/broker/engine"
 	"weida/broker/internal/transport"
 	"weida/broker/wire"
-	"weida/internal/cluster/feature"
 	"weida/internal/host/memory"
 	"weida/raftstore"
 )
@@ -46,13 +45,8 @@ func readNote[N keptNote | storedNote](stream io.Reader) (note N, rest io.Reader
 // isForwarded reports whether the connection comes from another node.
 func (s *session) isForwarded() bool { return s.conn.Role() == endpoint.RoleNode }
 
-func (s *Server) usesOwnCopies() bool { return s.o.ClusterVersion() >= feature.OwnCopies }
-
 // keep returns how to relay the body of a publish. Each gets a note, so that a client cannot write its own.
 func (r *relay) keep(m *wire.Publish) bodyRelay {
-	if !r.server.usesOwnCopies() {
-		return relayUnchanged
-	}
 	own := *m
 	own.Headers = bytes.Clone(m.Headers)
 	return func(to io.Writer, from transport.ReceiveStream) error {
@@ -93,7 +87,7 @@ func (w *skipWriter) Write(p []byte) (int, error) {
 
 // keptCopy returns another node's copy of what this node stores of a stream, or nil.
 func (p *producer) keptCopy(in *bodyStream) *raftstore.KeptBody {
-	if in.note.Node == 0 || in.compressed != nil || !p.session.server.usesOwnCopies() {
+	if in.note.Node == 0 || in.compressed != nil {
 		return nil
 	}
 	return new(in.note)

@@ -8,7 +8,6 @@ import (
 	"weida/broker/engine"
 	"weida/broker/internal/transport"
 	"weida/broker/wire"
-	"weida/internal/cluster/feature"
 )
 
 type noReplicas struct{ Queues }
@@ -28,7 +27,7 @@ func (arrivedStream) SetReadDeadline(time.Time) error { return nil }
 
 func TestOnlyNodesWriteNotes(t *testing.T) {
 	const length = 100_000
-	server := &Server{o: Options{Queues: noReplicas{}, ClusterVersion: func() uint32 { return feature.OwnCopies }}}
+	server := &Server{o: Options{Queues: noReplicas{}}}
 	r := &relay{session: &session{server: server}}
 	for _, note := range [][]byte{nil, encodeNote(&keptNote{Node: 2, Number: 1})} {
 		for _, forwarded := range []bool{false, true} {

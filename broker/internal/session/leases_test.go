@@ -37,7 +37,6 @@ func TestLeasesThatCarryMessagesAreFree(t *testing.T) {
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		l := listen(t)
-		l.version.Store(wire.DeliveryVersion)
 		l.put(5, queue.Command{Kind: queue.Publish})
 		l.commit(l.last())
 		defer l.committing()()
@@ -101,7 +100,6 @@ func TestReplicaStopsBeforeABodyIsRead(t *testing.T) {
 		t.Run(request.Type().String(), func(t *testing.T) {
 			virtual.Test(t, func(t *testing.T) {
 				l := listen(t)
-				l.version.Store(wire.DeliveryVersion)
 				l.put(5, queue.Command{Kind: queue.Publish})
 				l.commit(l.last())
 				endRounds := sync.OnceFunc(l.committing())

@@ -241,14 +241,6 @@ func (p *producer) read(ctx context.Context, r *wire.Reader) *wire.Error {
 		if err := p.engine.CheckOrder(m.Seq); err != nil {
 			return err
 		}
-		if p.session.needsUpgrade(m) {
-			p.propose(ctx)
-			p.session.awaitVersion(p.reading, versionFor(m))
-		}
-		if p.session.ignoresPriority(m) { // the client may have learned of the version before this node
-			p.propose(ctx)
-			p.session.awaitVersion(p.reading, priorityVersion(m))
-		}
 		if p.engine.AwaitsConsumers(m) {
 			p.propose(ctx)
 			p.engine.AwaitConsumers(p.reading)

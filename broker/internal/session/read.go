@@ -13,7 +13,6 @@ import (
 	"weida/broker/internal/channel"
 	"weida/broker/queue"
 	"weida/broker/wire"
-	"weida/internal/cluster/feature"
 	"weida/internal/host/memory"
 	"weida/internal/host/wait"
 )
@@ -115,7 +114,7 @@ func (r *reader) run(ctx context.Context, cancel func(), term *engine.LeaderTerm
 	if refused != nil || !r.write(&wire.Opened{Offer: q.Offer()}) {
 		return refused
 	}
-	cut := r.cutBefore(start)
+	cut := r.queue.CutSince(r.open.From, start)
 	if open.Name != "" {
 		waiting := &wire.Reading{At: start.At, First: start.First, End: start.End}
 		holder := engine.NameHolder{Token: open.Token, Client: r.client(), End: func(closed bool) {
@@ -155,14 +154,6 @@ func (r *reader) run(ctx context.Context, cancel func(), term *engine.LeaderTerm
 
 func (r *reader) client() engine.ReaderClient {
 	return engine.ReaderClient{Identity: r.session.owner, From: r.session.from}
-}
-
-// cutBefore returns the gap of a reader that has asked for a time that is cut, or nil.
-func (r *reader) cutBefore(start wire.Reading) *wire.Gap {
-	if r.session.server.o.ClusterVersion() < feature.StartGaps {
-		return nil
-	}
-	return r.queue.CutSince(r.open.From, start)
 }
 
 // isAlive sends a frame that the client answers with a FETCH, and waits for that.

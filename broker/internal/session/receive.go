@@ -65,7 +65,7 @@ func (p *producer) publishStreamed(ctx context.Context, m *wire.Publish, msg eng
 }
 
 // memoryFor returns a buffer for a stored body of n bytes, or nil if the body gets a file. A medium body is kept in
-// memory if the cluster version and the memory limits allow that.
+// memory if the memory limits allow that.
 func (p *producer) memoryFor(n int64, memory *reservation) (buf []byte, free func()) {
 	switch {
 	case n <= segment.InlineMax: // this node has compressed it

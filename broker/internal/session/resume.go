@@ -21,35 +21,11 @@ import (
 // This file decides what becomes of a consumer's deliveries when its stream ends, and begins a stream that resumes.
 
 const (
-	// newClusterWait is how long a consumer waits for the first version of a cluster that has just been founded.
-	newClusterWait = time.Second
 	// withdrawWait is how long a stream that has ended waits for the queue to take back its credit.
 	withdrawWait = time.Second
 	// repeatsMax is how many settles a resumed stream may send for deliveries that are not open.
 	repeatsMax = 1024
 )
-
-// mayWithdraw reports whether the cluster version allows withdrawals and tokens.
-func (s *session) mayWithdraw() bool { return s.server.o.ClusterVersion() >= wire.MaintenanceVersion }
-
-// downgrade turns a first frame into its older form if the cluster version is too low for it. That happens before the
-// stream is forwarded, because an older leader would take the frame for malformed.
-func (s *session) downgrade(ctx context.Context, first wire.Frame) {
-	if t := first.Type(); t != wire.TypeOpenResumable && t != wire.TypeOpenPoll || s.mayWithdraw() {
-		return
-	}
-	ctx, cancel := context.WithTimeout(ctx, newClusterWait)
-	defer cancel()
-	if s.awaitVersion(ctx, wire.DeliveryVersion); s.mayWithdraw() {
-		return
-	}
-	switch f := first.(type) {
-	case *wire.OpenConsumer:
-		f.Withdraws, f.Token = false, 0
-	case *wire.OpenReceive:
-		f.Token = 0
-	}
-}
 
 // noteResumedLocked takes over the open deliveries of the subscription, at the Resumed event.
 func (c *consumer) noteResumedLocked(open []queue.Delivery) {
@@ -134,7 +110,7 @@ func (c *consumer) unwritten(ctx context.Context, end *wire.Error) []queue.Effec
 	// After any other error, the consumer has lost its subscription or the queue takes no commands.
 	served := end == nil ||
 		slices.Contains([]wire.Code{wire.Stopping, wire.NotAllowed, wire.Malformed, wire.Overloaded}, end.Code)
-	if !served || !c.session.mayWithdraw() {
+	if !served {
 		return nil
 	}
 	if !wait.Closed(c.creditWithdrawn.Done()) {

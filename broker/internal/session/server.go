@@ -26,7 +26,7 @@ import (
 	"weida/internal/host/wait"
 )
 
-// Options connect a Server to its node. All but Members, Links, Leaving, AwaitVersion, InlineBodies, DiskBusy,
+// Options connect a Server to its node. All but Members, Links, Leaving, InlineBodies, DiskBusy,
 // Memory, Limits, OwnerGone and OwnerRestarted are required.
 type Options struct {
 	Log        *slog.Logger
@@ -45,10 +45,8 @@ type Options struct {
 	Access *access.Table
 	// Limits has the limits of the clients.
 	Limits *clientlimit.Table
-	// ClusterVersion returns the cluster version, which selects the forms of registrations and bodies.
+	// ClusterVersion returns the cluster version.
 	ClusterVersion func() uint32
-	// AwaitVersion waits briefly if the cluster is about to reach a version.
-	AwaitVersion func(context.Context, uint32) bool
 	// Ready is closed once the node may serve clients. AwaitReady waits briefly for that, and says why it has failed.
 	// If both are nil, the node serves at once.
 	Ready      <-chan struct{}

@@ -198,7 +198,6 @@ func (s *session) admit(ctx context.Context, stream channel.Stream, r *wire.Read
 			to = refused.To
 		}
 	}
-	s.downgrade(ctx, f) // after find, because a node that is joining learns the cluster version with the registry
 	if to != nil {
 		s.forward(ctx, stream, r, f, to)
 	} else {
@@ -272,7 +271,7 @@ func (s *session) dispatch(ctx context.Context, stream channel.Stream, r *wire.R
 	case *wire.WithdrawPoll:
 		s.withdrawPoll(ctx, stream, *f)
 	case *wire.AskVersion:
-		s.version(stream, *f)
+		s.version(stream)
 	case *wire.OpenMembers:
 		s.members(ctx, stream)
 	case *wire.WatchNode:

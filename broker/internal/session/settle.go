@@ -173,22 +173,11 @@ func (c *consumer) noteWithdrawnLocked() queue.EffectKind {
 func (c *consumer) takeSettle(command queue.Command, wait bool) bool {
 	q, extends := &c.requests, command.Verb == queue.Extend
 	code := checkDelay(&command)
-	if code == wire.OK && command.Delay > 0 && !c.session.upgraded() {
-		if !wait {
-			return false
-		}
-		if c.session.awaitVersion(c.session.work(), wire.DeliveryVersion); !c.session.upgraded() {
-			code = wire.NeedsUpgrade
-		}
-	}
 	if command.Verb == queue.Release && c.engine.AwaitsConsumers() {
 		if !wait {
 			return false
 		}
 		c.engine.AwaitConsumers(c.session.work())
-	}
-	if command.Verb == queue.Withdraw && !c.session.mayWithdraw() {
-		code = wire.NeedsUpgrade
 	}
 	if code == wire.OK {
 		switch admitted, stale := c.admitSettle(wait); {

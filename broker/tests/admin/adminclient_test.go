@@ -34,11 +34,9 @@ func TestCallsAgainstNode(t *testing.T) {
 		expect("create", nil, func() bool { return ok && refused.Code == wire.AlreadyExists && refused.Now != nil })
 		outdated, err := c.OutdatedQueues(ctx)
 		expect("outdated queues", err, func() bool { return len(outdated) == 0 })
-		// The route of exchanges refuses the parameter defaults, as that of queues does in an earlier release.
 		exchange := adminclient.NewManifest(control.KindExchange, "x", struct{}{})
-		exchange.Defaults = new(adminclient.Defaults)
 		made, err = c.Create(ctx, exchange, adminclient.ChangeOptions{})
-		expect("create without defaults", err, func() bool { return made.Created })
+		expect("create an exchange", err, func() bool { return made.Created })
 		_ = adminclient.Poll(ctx, func() (bool, error) { // the consumer reports a failure
 			q, err := c.Queue(ctx, name)
 			return err == nil && q.Status.Phase == control.Ready, err

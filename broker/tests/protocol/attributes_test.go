@@ -11,7 +11,6 @@ import (
 	"weida/broker/control"
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
-	"weida/internal/cluster/feature"
 	"weida/internal/testbed/virtual"
 	"weida/segment"
 )
@@ -26,7 +25,7 @@ func TestInvalidAttributesAreRefusedSingly(t *testing.T) {
 		p := r.DemoProducer(wire.Stored(wire.Flushed))
 		oversize := wire.Headers{{Key: "k", Value: strings.Repeat("v", wire.LargeHeaderBytesMax)}}.Append(nil)
 		p.Send(&wire.Publish{Seq: 1, Headers: oversize}, &wire.Publish{Seq: 2, Headers: oneHeader[:5]},
-			&wire.Publish{Seq: 3, Delay: feature.LongTimeMaxMS + 1}, &wire.Publish{Seq: 4, TTL: 1<<62 - 1})
+			&wire.Publish{Seq: 3, Delay: wire.LongTimeMaxMS + 1}, &wire.Publish{Seq: 4, TTL: 1<<62 - 1})
 		for i, code := range []wire.Code{wire.HeadersTooLarge, wire.BadHeaders, wire.OutOfRange, wire.OutOfRange} {
 			p.Refused(uint64(i+1), code)
 		}

@@ -62,10 +62,6 @@ export class Semaphore {
 
 export class Cluster {
   publishing = new Semaphore(PUBLISHES_IN_FLIGHT);
-  /** The cluster has idempotency keys, and the other features of their cluster version. */
-  hasKeys = false;
-  /** @type {Set<string>} As the nodes name them. */
-  features = new Set();
   #config;
   #token;
   #names = new Names();
@@ -144,15 +140,14 @@ export class Cluster {
 
   #membersAreOutdated() {
     const askedAt = this.#membersAt;
-    if (askedAt === undefined || (this.hasKeys && !this.#config.followsMembers)) return false;
+    if (askedAt === undefined || !this.#config.followsMembers) return false;
     const age = performance.now() - askedAt;
     return age > MEMBERS_MAX_AGE_MS || (age > 1000 && this.#nodes.some((node) => node.failedAt > askedAt));
   }
 
-  /** Reports whether the cluster deduplicates by key. The first call asks a node, and may throw a Failure. */
-  async supportsKeys(askAgain = false) {
-    if (this.#membersAt === undefined || (askAgain && !this.hasKeys)) await this.#lookUp(MEMBERS);
-    return this.hasKeys;
+  /** The first call asks a node for the members, and may throw a Failure. */
+  async learnMembers() {
+    if (this.#membersAt === undefined) await this.#lookUp(MEMBERS);
   }
 
   /**
@@ -212,10 +207,12 @@ export class Cluster {
 
   /** @param {{ features?: string[], members?: { https?: string }[] }} answer */
   #learn({ features, members }) {
+    // Such a node would store a repeated message twice.
+    if (!features?.includes("idempotency-keys")) {
+      const detail = "the node is too old for this package; upgrade the cluster";
+      throw new Failure(detail, { code: "E1020", temporary: true });
+    }
     this.#membersAt = performance.now();
-    // A node that lags may not list the feature yet, but a cluster never loses it.
-    for (const feature of features ?? []) this.features.add(feature);
-    this.hasKeys = this.features.has("idempotency-keys");
     if (this.#config.followsMembers) this.#follow((members ?? []).flatMap((member) => member.https || []));
     if (!this.#config.proxy) for (const node of this.#nodes) this.#names.prepare(new URL(node.url).hostname);
   }

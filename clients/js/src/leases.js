@@ -70,7 +70,6 @@ export class Leases {
   #changed;
   #warn;
   #onStale;
-  #canWithdraw = true;
   #flushUntil = Infinity;
 
   /**
@@ -132,19 +131,8 @@ export class Leases {
    * @param {number} timeoutMs
    */
   async #send(batch, timeoutMs) {
-    const withdraws = batch.filter(({ verb }) => verb === "withdraw");
-    if (!this.#canWithdraw) for (const settlement of withdraws) settlement.verb = "release";
     const [node, body] = [this.#cluster.pick(), JSON.stringify({ settlements: batch })];
-    let answer;
-    try {
-      answer = await this.#cluster.send(node, { method: "POST", path: this.#path, body }, timeoutMs);
-    } catch (error) {
-      const { code } = asFailure(error);
-      if (withdraws.length === 0 || !this.#canWithdraw || !["E5009", "E1020"].includes(code)) throw error;
-      this.#warn("the cluster cannot withdraw messages, so each of them loses an attempt");
-      this.#canWithdraw = false;
-      return;
-    }
+    const answer = await this.#cluster.send(node, { method: "POST", path: this.#path, body }, timeoutMs);
     let again;
     let stale = false;
     for (const [i, settlement] of batch.entries()) {

@@ -4,7 +4,6 @@
 import { randomUUID } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Semaphore } from "./cluster.js";
-import { Refused } from "./errors.js";
 import { Failure } from "./node.js";
 
 const RENEW_INTERVAL_MS = 2000;
@@ -12,9 +11,6 @@ const RENEW_INTERVAL_MS = 2000;
 export const POLL_MS = 250;
 // A reader that the program has not called for this long gives up its name.
 const IDLE_MAX_MS = 300_000;
-// How a cluster or a node without leases refuses one, and how long a reader then goes on before it asks again.
-const UNSUPPORTED = ["E1020", "E5009"];
-const UNSUPPORTED_TIME_MS = 60_000;
 
 /** @type {Set<NameLease>} Those that a queue may have. */
 const held = new Set();
@@ -94,13 +90,7 @@ export class NameLease {
     let answer = { held: true };
     await this.#requesting.run(async () => {
       const sent = performance.now();
-      try {
-        answer = await send(this.#request({ cursor: this.start }));
-      } catch (error) {
-        if (!(error instanceof Refused && UNSUPPORTED.includes(error.code))) throw error;
-        this.#validUntil = performance.now() + UNSUPPORTED_TIME_MS;
-        return;
-      }
+      answer = await send(this.#request({ cursor: this.start }));
       if (answer.held) {
         [this.#renewedAt, this.#validUntil] = [sent, sent + answer.seconds * 1000];
         held.add(this);

@@ -98,7 +98,7 @@ class Outgoing {
     }
     const headerBytes = [...this.headers].reduce((sum, [name, value]) => sum + name.length + value.length + 8, 0);
     this.large &&= headerBytes <= REQUEST_HEADER_BYTES;
-    /** @type {Json} The fields of a batch that are also parameters. Older nodes refuse the last three. */
+    /** @type {Json} The fields of a batch that are also parameters. */
     this.options = {};
     if (delayMs !== undefined) this.options.delay = formatDuration(milliseconds("delayMs", delayMs, MESSAGE_DAYS_MAX));
     if (ttlMs !== undefined) this.options.ttl = formatDuration(milliseconds("ttlMs", ttlMs, MESSAGE_DAYS_MAX));
@@ -163,7 +163,6 @@ class Outgoing {
    * @param {number} began
    */
   recordFailure(failure, began) {
-    if (this.key && failure.code === "E1020") failure.temporary = true; // the node lags behind the cluster's version
     if (failure.uncertain) {
       this.uncertainSince = Math.min(this.uncertainSince, began);
       this.copies.noteUnanswered();
@@ -200,7 +199,6 @@ export class Publication {
   #query = {};
   #timeoutMs;
   #deadline;
-  #keysAssigned = false;
 
   /**
    * @param {Cluster} cluster
@@ -242,22 +240,8 @@ export class Publication {
   }
 
   async #assignKeys() {
-    if (this.#keysAssigned) return;
-    const needed = this.#newerFeature();
-    if (await this.#cluster.supportsKeys(needed !== "")) {
-      for (const message of this.#messages) message.key ??= randomUUID();
-    } else if (needed) {
-      const detail = `the cluster does not support ${needed}; upgrade its nodes, or publish without them`;
-      throw new Failure(detail, { code: "E1020", temporary: false });
-    }
-    this.#keysAssigned = true;
-  }
-
-  /** Names what the call needs of the cluster version that has idempotency keys, if anything. */
-  #newerFeature() {
-    if (this.#to.isExchange) return "exchanges";
-    if (this.#messages.some((message) => message.priority)) return "priorities";
-    return this.#messages.some((message) => message.key) ? "idempotency keys" : "";
+    await this.#cluster.learnMembers();
+    for (const message of this.#pending) message.key ??= randomUUID();
   }
 
   /** Sends the first pending messages. It throws a Failure if some of them need another attempt. */

@@ -16,8 +16,6 @@ const PAGE_MAX = 1000;
 const READ_WAIT_MS = 2000;
 // A store asks for the queue's data losses this often, so that an old one does not excuse a later change of position.
 const LOSS_CHECK_INTERVAL_MS = 60_000;
-// How the releases without history refuse its paths. Not all of them send a cause.
-const UNKNOWN_PATH = /a name is one segment|there is no \/v1\/queues\//i;
 
 const uidOf = (/** @type {string} */ cursor) => cursor.split("-")[0];
 const offsetOf = (/** @type {string} */ cursor) => Number(cursor.split("-")[1]);
@@ -306,10 +304,6 @@ export class Reader {
         throw new Failure(`${node.url} does not reach the leader of the queue`);
       } catch (error) {
         const failure = asFailure(error);
-        if (failure.code === "E5009" && UNKNOWN_PATH.test(failure.message)) {
-          const detail = `the node ${node.url} is too old to read a history; upgrade the cluster's nodes`;
-          throw new Refused(detail, { code: failure.code });
-        }
         uncertain ||= failure.uncertain && request.method === "PUT";
         if (failure.temporary && performance.now() >= deadline) {
           throw new (uncertain ? Indeterminate : Refused)(failure.message, { code: failure.code });

@@ -144,7 +144,7 @@ export class Worker {
     const retries = new Retries(this.#warn);
     while (!this.#stopping) {
       try {
-        await this.#cluster.supportsKeys(); // this learns the members
+        await this.#cluster.learnMembers();
         const policy = (await this.#cluster.describe(this.#queue)).spec?.delivery ?? {};
         this.#ackTimeoutMs ||= parseDuration(policy.ackTimeout ?? "") || DEFAULT_ACK_TIMEOUT_MS;
         this.#hasBackoff = "backoff" in policy;
@@ -199,7 +199,6 @@ export class Worker {
 
   /** Returns the jobs that have not begun. One lease has ended, so an operator may have ended all of them. */
   #withdrawUnbegun() {
-    if (!this.#cluster.hasKeys) return; // such a cluster can neither close a consumer nor withdraw
     for (const receipt of this.#paused) this.#leases.settle(receipt, "withdraw");
     this.#withdrawWaiting();
   }
@@ -209,8 +208,7 @@ export class Worker {
     this.#wasBlocked ||= now > this.#polledAt + BLOCKED_MS;
     this.#polledAt = now;
     if (this.#pausedUntil > 0) this.#changed.notify();
-    // A cluster without keys cannot withdraw either, and a release would cost the messages an attempt.
-    if (count > 0 && now > this.#receivedAt + this.#ackTimeoutMs && this.#cluster.hasKeys) {
+    if (count > 0 && now > this.#receivedAt + this.#ackTimeoutMs) {
       this.#withdrawWaiting();
       const time = `${this.#ackTimeoutMs / 1000} s`;
       this.#warn(`${count} messages return to the queue, because no handler became free for them in ${time}`);
@@ -279,7 +277,7 @@ export class Worker {
       await (async () => handler(new Job(message, interrupt)))(); // a synchronous throw must not dispatch recursively
       this.#leases.settle(receipt, "accept");
     } catch (error) {
-      const failure = this.#cluster.features.has("handler-errors") ? { error: describe(error) } : {};
+      const failure = { error: describe(error) };
       if (error instanceof Reject) {
         this.#leases.settle(receipt, "reject", failure);
       } else if (error instanceof RetryAfter) {

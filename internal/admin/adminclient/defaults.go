@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"weida/broker/control"
-	"weida/broker/wire"
 	"weida/internal/admin/status"
 )
 
@@ -16,8 +15,7 @@ type Defaults struct {
 	FallbackReplicas int      // if neither the spec nor a default has replicas; 0 leaves them to the node
 }
 
-// put sends an apply or a create. d may be nil. A node of an earlier release refuses the parameters for defaults. Its
-// cluster has no defaults, so it gets the request again without them.
+// put sends an apply or a create. d may be nil.
 func (c *Client) put(ctx context.Context, d *Defaults, exact Request) (*Resource, error) {
 	if d == nil {
 		return c.resource(ctx, exact)
@@ -28,11 +26,7 @@ func (c *Client) put(ctx context.Context, d *Defaults, exact Request) (*Resource
 		request.Query.Set("keep", strings.Join(d.Keep, ","))
 	}
 	set(request.Query, "fallbackReplicas", d.FallbackReplicas)
-	r, err := c.resource(ctx, request)
-	if HasCode(err, wire.BadRequest) && d.FallbackReplicas == 0 {
-		return c.resource(ctx, exact)
-	}
-	return r, err
+	return c.resource(ctx, request)
 }
 
 // OutdatedQueues lists the queues whose specs the present defaults would change.

@@ -1,7 +1,6 @@
 package adminclient
 
 import (
-	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -42,28 +41,16 @@ func (e *Error) UnmarshalJSON(b []byte) error {
 	if n, err := strconv.ParseUint(strings.TrimPrefix(body.Code, "E"), 10, 32); err == nil {
 		e.Code = wire.Code(n)
 	}
-	e.Cause = cmp.Or(e.Cause, e.causeFromText())
 	return nil
-}
-
-// causeFromText recognizes the refusals of nodes that send no cause. The texts of those releases no longer change. No
-// other code may depend on the text of a refusal.
-func (e *Error) causeFromText() status.Cause {
-	switch {
-	case e.Code == wire.BadRequest && strings.HasPrefix(e.Detail, "a name is one segment"):
-		return status.CauseUnknownPath // the node has taken the route for a part of a queue's name
-	case e.Code == wire.BadRequest && strings.HasPrefix(e.Detail, "there is no /v1/exchanges"):
-		return status.CauseUnknownPath
-	case e.Code == wire.InvalidResource && strings.Contains(e.Detail, "dead-letter queue of"):
-		return status.CauseDeadLetterTooWeak
-	}
-	return ""
 }
 
 func (e *Error) Error() string {
 	s := e.Message
 	if e.Field != "" && !strings.Contains(s, e.Field) {
 		s = e.Field + ": " + s
+	}
+	if e.Cause == status.CauseUnknownPath {
+		s += "\nthe node may be older than this program; upgrade all nodes of the cluster"
 	}
 	if e.Now != nil {
 		s += "\nnow: " + e.Now.summary()

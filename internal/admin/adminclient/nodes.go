@@ -2,7 +2,6 @@ package adminclient
 
 import (
 	"context"
-	"errors"
 	"net/http"
 
 	"weida/broker/control"
@@ -25,12 +24,9 @@ func (c *Client) Members(ctx context.Context) (*status.MemberList, error) {
 	return get[status.MemberList](ctx, c, "/v1/members")
 }
 
-// HTTPS returns the https port of each member. A node of an earlier release gives an empty list.
+// HTTPS returns the https port of each member.
 func (c *Client) HTTPS(ctx context.Context) ([]status.HTTPSNode, error) {
 	list, err := get[status.HTTPSList](ctx, c, "/v1/https")
-	if refused, ok := errors.AsType[*Error](err); ok && refused.Status == http.StatusNotFound {
-		return nil, nil
-	}
 	if err != nil {
 		return nil, err
 	}

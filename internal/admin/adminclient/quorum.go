@@ -2,13 +2,10 @@ package adminclient
 
 import (
 	"context"
-	"fmt"
 	"net/http"
 	"net/url"
-	"strings"
 
 	"weida/broker/control"
-	"weida/broker/wire"
 	"weida/internal/admin/status"
 )
 
@@ -51,17 +48,8 @@ func (c *Client) Recover(ctx context.Context, r status.RecoverRequest, dry bool)
 
 // AcknowledgeLoss acknowledges a queue's data-loss events up to a term, or all of them if term is 0.
 func (c *Client) AcknowledgeLoss(ctx context.Context, queue string, term uint64, dry bool) (*Acknowledged, error) {
-	const route = "/acknowledge-loss"
-	result, err := call[Acknowledged](ctx, c, Request{
-		Method: http.MethodPost, Path: Path(control.KindQueue, queue) + route, Query: set(dryQuery(dry), "term", term),
+	path := Path(control.KindQueue, queue) + "/acknowledge-loss"
+	return call[Acknowledged](ctx, c, Request{
+		Method: http.MethodPost, Path: path, Query: set(dryQuery(dry), "term", term),
 	})
-	if !HasCode(err, wire.BadRequest) {
-		return result, err
-	}
-	// A node without the route takes it for a part of the queue's name.
-	if routes, unread := c.OpenAPI(ctx); unread != nil || strings.Contains(routes, route) {
-		return nil, err
-	}
-	detail := fmt.Sprintf("Acknowledging a data-loss event needs cluster version %d", control.MaintenanceVersion)
-	return nil, &wire.Error{Code: wire.NeedsUpgrade, Detail: detail}
 }

@@ -70,9 +70,6 @@ func (r *Resource) UnmarshalJSON(b []byte) error {
 	}
 	r.Live = queue.Live
 	r.Leader = queue.Status.Leader
-	if r.Leader == "" && r.Live != nil {
-		r.Leader = r.Live.Leader // older nodes do not set status.leader
-	}
 	return nil
 }
 
@@ -263,7 +260,7 @@ type ChangeOptions struct {
 	TakeOver   bool    // of a client: pass what the change would stop to the caller
 	Stop       bool    // of a client: let that stop
 	CutHistory bool    // of an apply of a queue: allow a spec that keeps less history
-	// IgnoreQuotas, of a create of a queue or an exchange, needs the role admin and cluster version 10.
+	// IgnoreQuotas, of a create of a queue or an exchange, needs the role admin.
 	IgnoreQuotas bool
 }
 

@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"encoding/json"
 	"maps"
-	"slices"
 	"strings"
 
 	"weida/broker/control"
@@ -130,13 +129,17 @@ func (d Declared) Beyond(s *control.QueueSpec, prefix string) Table {
 	return beyond
 }
 
-// Outdated is rabbitspec.Outdated without the values that a queue had from policies, which no declare states.
-func Outdated(before, after *control.QueueSpec) rabbitspec.Arguments {
+// Outdated is rabbitspec.Outdated without the values that a queue had from policies, which no declare states. It
+// returns each argument as NAME=VALUE.
+func Outdated(before, after *control.QueueSpec) (stated []string) {
 	own := before.PolicyRecord().Own
-	return slices.DeleteFunc(rabbitspec.Outdated(before, after), func(a rabbitspec.Argument) bool {
-		_, decided := own[a.Name]
-		return decided && string(own[a.Name]) != a.Text && string(own[a.Name]) != quoted(a.Text)
-	})
+	for _, a := range rabbitspec.Outdated(before, after) {
+		value, decided := own[a.Name]
+		if !decided || string(value) == a.Text || string(value) == quoted(a.Text) {
+			stated = append(stated, a.Name+"="+a.Text)
+		}
+	}
+	return stated
 }
 
 // record returns the DeclaredArguments of a queue or an exchange of a file.

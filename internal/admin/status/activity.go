@@ -31,7 +31,6 @@ type Process struct {
 	Descriptors     int     `json:"descriptors"`
 	DescriptorLimit int     `json:"descriptorLimit"`
 
-	// A node of an earlier release leaves these out.
 	ID         int    `json:"id,omitempty"`
 	Processors int    `json:"processors,omitempty"`
 	Goroutines int    `json:"goroutines,omitempty"`

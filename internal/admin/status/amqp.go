@@ -21,7 +21,7 @@ type AMQPConnection struct {
 	Channels    int    `json:"channels"`
 	Consumers   int    `json:"consumers"`
 	Unacked     int    `json:"unacked"` // deliveries to its consumers
-	// ChannelNumbers are in ascending order. A node of an earlier release leaves them out.
+	// ChannelNumbers are in ascending order.
 	ChannelNumbers []uint16 `json:"channelNumbers,omitempty"`
 }
 
@@ -48,7 +48,7 @@ type AMQPConsumer struct {
 	Unacked    int    `json:"unacked"`
 	NoAck      bool   `json:"noAck"`
 	Exclusive  bool   `json:"exclusive,omitempty"`
-	From       string `json:"from,omitempty"` // its connection's address; a node of an earlier release leaves it out
+	From       string `json:"from,omitempty"` // its connection's address
 }
 
 // Cursor returns a text that orders the consumers of a cluster.

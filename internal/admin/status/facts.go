@@ -26,23 +26,18 @@ type Facts struct {
 	Failures          []Failure    `json:"failures,omitempty"`
 	// Latency is as in Counters. A node of a version below 5 leaves it out.
 	Latency map[string]Histogram `json:"latency,omitempty"`
-	// Connectors are those that the node runs. A node of an earlier release leaves them out.
+	// Connectors are those that the node runs.
 	Connectors []ConnectorActivity `json:"connectors,omitempty"`
 	// Certificate is left out by a node without an https port.
 	Certificate CertificateState `json:"certificate,omitzero"`
 	// Issuers are what the node knows of their keys.
 	Issuers []IssuerKeys `json:"issuers,omitempty"`
-	// Memory is left out by a node of an earlier release.
-	Memory Memory `json:"memory,omitzero"`
+	Memory  Memory       `json:"memory,omitzero"`
 	// Unopened counts the logs that the node has yet to open after its start.
-	Unopened int `json:"unopened,omitempty"`
-	// Build is left out by a node of an earlier release.
-	Build Version `json:"build,omitzero"`
-	// Process is left out by a node of an earlier release.
-	Process Process `json:"process,omitzero"`
-	// Overruns are left out by a node of an earlier release.
-	Overruns []Overrun `json:"overruns,omitempty"`
-	// RouteGaps are left out by a node of an earlier release.
+	Unopened  int        `json:"unopened,omitempty"`
+	Build     Version    `json:"build,omitzero"`
+	Process   Process    `json:"process,omitzero"`
+	Overruns  []Overrun  `json:"overruns,omitempty"`
 	RouteGaps []RouteGap `json:"routeGaps,omitempty"`
 }
 

@@ -77,7 +77,6 @@ type Reader struct {
 	Missed    uint64 `json:"missed"` // of Lag: those that are cut
 	Connected bool   `json:"connected"`
 
-	// These need cluster version 10.
 	LagSeconds *float64 `json:"lagSeconds,omitempty"` // the age of its next message; 0 without one
 	AtRisk     bool     `json:"atRisk,omitempty"`     // that message is cut, or has used four fifths of a limit
 	Holder     string   `json:"holder,omitempty"`     // the client that is connected, for people

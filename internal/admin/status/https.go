@@ -10,7 +10,7 @@ type HTTPSList struct {
 // HTTPSNode says how HTTP clients reach a member.
 type HTTPSNode struct {
 	Name  string `json:"name"`
-	Known bool   `json:"known"`          // the member has told this node; one of an earlier release never does
+	Known bool   `json:"known"`          // the member has told this node
 	URL   string `json:"url,omitempty"`  // https://HOST:PORT; "" if the member has no https port
 	Port  int    `json:"port,omitempty"` // on which the member listens
 	// Authority is the cluster's authority as PEM, if the member has its certificate from it.

@@ -97,7 +97,7 @@ type SearchQuery struct {
 	End      uint64   `json:"end,omitempty"`      // the offset after the highest one; 0 is the queue's end now
 	Count    int      `json:"count"`              // the most offsets to return
 
-	// These are further conditions like Contains and Matches. They need cluster version 10.
+	// These are further conditions like Contains and Matches.
 	AlsoContains [][]byte `json:"alsoContains,omitempty"`
 	AlsoMatches  []string `json:"alsoMatches,omitempty"`
 }
@@ -171,7 +171,7 @@ type Selection struct {
 	// SkipGone and SkipHeld leave out such messages. Otherwise one of them refuses the whole request.
 	SkipGone bool `json:"skipGone,omitempty"`
 	SkipHeld bool `json:"skipHeld,omitempty"`
-	// AllowDrops lets a move push messages out of its target. It needs cluster version 10.
+	// AllowDrops lets a move push messages out of its target.
 	AllowDrops bool `json:"allowDrops,omitempty"`
 	// EarlierCount and EarlierBytes are for the dry run of a move in parts. They are the sums of the answers to the
 	// earlier parts, for which the target needs room too.

@@ -11,7 +11,7 @@ type MemberList struct {
 	ResourceVersion uint64          `json:"resourceVersion"`
 	Members         []MemberAddress `json:"members"`
 	ClusterAdmin    bool            `json:"clusterAdmin"` // the caller may administer the cluster
-	// Features names what a request may use at the cluster version in effect, where an older node would ignore it.
+	// Features names what a request may use. Released packages for Python and JavaScript read it.
 	Features []string `json:"features,omitempty"`
 }
 

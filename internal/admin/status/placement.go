@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"weida/broker/control"
-	"weida/internal/cluster/feature"
 	"weida/internal/cluster/placement"
 	"weida/internal/text/duration"
 )
@@ -233,7 +232,7 @@ func (c *Cluster) repairNotices() (list []Notice) {
 			return len(rows) > 1 && len(rows) < len(c.Registry.Nodes) &&
 				slices.ContainsFunc(rows, func(r control.Replica) bool { return r.Number == n.Number() })
 		}
-		if c.Registry.ClusterVersion >= feature.Placement && n.Status.State == control.NodeMember &&
+		if n.Status.State == control.NodeMember &&
 			!c.answers(n.Number()) && slices.ContainsFunc(c.Registry.Queues, replaceable) {
 			list = append(list, Notice{
 				Object: "node/" + n.Metadata.Name, State: "down", Reason: ReasonRepair, Message: message + c.lackOfRoom(n),

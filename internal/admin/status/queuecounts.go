@@ -22,7 +22,6 @@ type QueueCounts struct {
 	Accepted uint64 `json:"accepted"`
 	Failed   uint64 `json:"failed"` // deliveries that were released, were rejected and removed, or timed out
 
-	// A leader of an earlier release leaves these out.
 	Delivered uint64          `json:"delivered,omitempty"` // may be lower on a replica that has started from a snapshot
 	Refused   uint64          `json:"refused,omitempty"`   // publishes in this term
 	Earlier   *QueueCounts    `json:"earlier,omitempty"`   // the counts of WindowMS ago

@@ -54,7 +54,7 @@ func CauseOf(m control.Mutation, e *control.Error) Cause {
 	switch {
 	case e.Reason == control.Conflict && m.Expected != nil:
 		return CauseVersionMismatch
-	case kinds.Of(m.Kind).Optional() && e.Reason == control.Unsafe:
+	case kinds.Of(m.Kind).Rule && e.Reason == control.Unsafe:
 		return CauseSpecNeedsUpgrade
 	case m.Queue == nil:
 	case e.Reason == control.Unsafe: // nothing but the cluster version makes a queue's spec unsafe

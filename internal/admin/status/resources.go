@@ -84,7 +84,7 @@ type MemberLive struct {
 	Disk     *Disk  `json:"disk"`     // nil: not known
 	// Unopened counts the logs that it has yet to open after its start.
 	Unopened int `json:"unopened,omitempty"`
-	// Build is left out if the node did not answer, or runs a release before 0.5.0.
+	// Build is left out if the node did not answer.
 	Build Version `json:"build,omitzero"`
 	// Memory and Process are left out if the node did not answer, or its release does not report them.
 	Memory  Memory  `json:"memory,omitzero"`

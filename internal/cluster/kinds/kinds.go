@@ -9,15 +9,12 @@ import (
 	"strings"
 
 	"weida/broker/control"
-	"weida/internal/cluster/feature"
 	"weida/internal/lists"
 )
 
 // Row describes one kind.
 type Row struct {
 	Kind control.Kind
-	// Since is the cluster version that the kind needs.
-	Since uint32
 	// Noun is the plural for sentences.
 	Noun string
 	// Create is the command that creates one, if there is a shorter way than a manifest.
@@ -46,45 +43,45 @@ type Column struct{ Heading, Value string }
 // All has the kinds in the order in which they are listed, backed up and restored.
 var All = []Row{
 	{
-		Kind: control.KindQueue, Since: control.FirstClusterVersion, Noun: "queues", Create: "create queue NAME",
+		Kind: control.KindQueue, Noun: "queues", Create: "create queue NAME",
 		ApplyOrder: 20, Placed: true, HasSetter: true,
 	},
 	{
-		Kind: control.KindExchange, Since: control.MaintenanceVersion, Noun: "exchanges",
+		Kind: control.KindExchange, Noun: "exchanges",
 		Create: "create exchange NAME --type TYPE", ApplyOrder: 30, HasSetter: true, Rule: true,
 		columns: decoding(func(e *control.Exchange) []Column {
 			return []Column{{"TYPE", string(e.Spec.Type)}, {"BINDINGS", fmt.Sprint(e.Status.Bindings)}}
 		}),
 	},
 	{
-		Kind: control.KindConnector, Since: control.FirstClusterVersion, Noun: "connectors", ApplyOrder: 50,
+		Kind: control.KindConnector, Noun: "connectors", ApplyOrder: 50,
 		RestoredLast: true, Placed: true, HasSetter: true, SecretSpec: true,
 	},
 	{
-		Kind: control.KindClient, Since: control.OperationsVersion, Noun: "clients", Create: "client add NAME",
+		Kind: control.KindClient, Noun: "clients", Create: "client add NAME",
 		ApplyOrder: 10,
 	},
 	{
-		Kind: control.KindQueueDefaults, Since: feature.QueueDefaults, Noun: "queue defaults", ApplyOrder: 40, Rule: true,
+		Kind: control.KindQueueDefaults, Noun: "queue defaults", ApplyOrder: 40, Rule: true,
 		columns: decoding(func(d *control.QueueDefaults) []Column { return []Column{{"MATCH", d.Spec.Match}} }),
 	},
 	{
-		Kind: control.KindQuota, Since: feature.Quotas, Noun: "quotas", Create: "create quota NAME --match PREFIX*",
+		Kind: control.KindQuota, Noun: "quotas", Create: "create quota NAME --match PREFIX*",
 		ApplyOrder: 60, RestoredLast: true, Rule: true,
 	},
 	{
-		Kind: control.KindIssuer, Since: feature.Issuers, Noun: "issuers", ApplyOrder: 15, Rule: true,
+		Kind: control.KindIssuer, Noun: "issuers", ApplyOrder: 15, Rule: true,
 		columns: decoding(func(i *control.Issuer) []Column {
 			return []Column{{"URL", i.Spec.URL}, {"AUDIENCE", i.Spec.Audience}, {"RULES", fmt.Sprint(len(i.Spec.Rules))}}
 		}),
 	},
 	{
-		Kind: control.KindDefinition, Since: feature.Definitions, Noun: "definitions", ApplyOrder: 17, Rule: true,
+		Kind: control.KindDefinition, Noun: "definitions", ApplyOrder: 17, Rule: true,
 		columns: decoding(func(d *control.Definition) []Column {
 			return []Column{{"TYPE", d.Spec.Type}, {"VIRTUAL HOST", d.Spec.VirtualHost}}
 		}),
 	},
-	{Kind: control.KindNode, Since: control.FirstClusterVersion, Noun: "nodes", Create: "node add NAME"},
+	{Kind: control.KindNode, Noun: "nodes", Create: "node add NAME"},
 }
 
 // Applied has the rows of All that have manifests.
@@ -111,10 +108,6 @@ func (r Row) Plural() string { return strings.TrimSuffix(r.Word(), "s") + "s" }
 
 // HasManifests reports whether apply, delete, export and backup take the kind.
 func (r Row) HasManifests() bool { return r.ApplyOrder > 0 }
-
-// Optional reports whether a node that has clients and backups may be too old for the kind. Such a node lacks the
-// kind's routes, and its cluster has no resources of the kind.
-func (r Row) Optional() bool { return r.Since > control.OperationsVersion }
 
 // Columns returns what `weida get` and `weida describe` show of a resource's JSON.
 func Columns(kind control.Kind, resource []byte) []Column {

@@ -1,5 +1,5 @@
 // Package schedule defines the header that makes a message join its queue only when it is due. The delays of RabbitMQ's
-// clients become this header. It takes effect from cluster version 11 on.
+// clients become this header.
 package schedule
 
 import (
@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"weida/broker/wire"
-	"weida/internal/cluster/feature"
 )
 
 // Header has the value AfterDelay, or a time of day in milliseconds since 1970 or by RFC 3339. A time that has passed
@@ -86,7 +85,7 @@ func Check(value string, now time.Time) error {
 	switch at := Time(value); {
 	case at == 0 && value != "" && value != AfterDelay:
 		return fmt.Errorf("its header %s is no time", Header)
-	case at-now.UnixMilli() > feature.LongTimeMaxMS:
+	case at-now.UnixMilli() > wire.LongTimeMaxMS:
 		return fmt.Errorf("its due time is %d, which is more than ten years from now", at)
 	}
 	return nil

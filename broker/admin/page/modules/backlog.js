@@ -32,7 +32,7 @@ export async function refreshBacklog({ metadata: { name }, live }, current) {
   try {
     if (live && depthOf(live) > 0) backlog = await get(queuePath(name, "backlog"));
   } catch (error) {
-    if (!(error instanceof Refusal)) throw error; // the cluster may be too old, or the queue may have lost its leader
+    if (!(error instanceof Refusal)) throw error; // the queue may have lost its leader
   }
   if (!current()) return;
   byId("backlog-card").hidden = !backlog?.reasons.length;

@@ -56,5 +56,5 @@ export async function passwordHash(password, stored) {
   return hashPassword(passwordKind, password, randomBytes(16));
 }
 
-// Below cluster version 10, every client needs a fingerprint. No key has this one.
+// No key has this fingerprint.
 export const unusedFingerprint = () => sha256Text(randomBytes(32));

@@ -13,7 +13,6 @@ import (
 	"weida/broker/endpoint"
 	"weida/broker/internal/amqp/properties"
 	"weida/broker/wire"
-	"weida/internal/cluster/feature"
 	"weida/internal/testbed/virtual"
 )
 
@@ -101,7 +100,7 @@ func TestTimesUpToTenYears(t *testing.T) {
 	virtual.Test(t, func(t *testing.T) {
 		r := start(t, 1)
 		p, name := r.publisher(r.connect(0)), unique("delay")
-		const most = int64(feature.LongTimeMaxMS)
+		const most = int64(wire.LongTimeMaxMS)
 		_, err := p.QueueDeclare(name, true, false, false, false,
 			amqp091.Table{"x-message-ttl": most, "x-expires": most, "x-consumer-timeout": most})
 		r.Check(err)

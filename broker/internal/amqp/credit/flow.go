@@ -23,7 +23,6 @@ type Flow struct {
 type Options struct {
 	NoAck  bool // no prefetch count applies, and a delivery ends when it is written
 	Urgent bool // the queue drops messages for which no consumer has credit
-	Paced  bool // the leader can hold bodies back, so credit for a burst costs no memory
 	Costly bool // a message may time out or lose its last attempt while it waits for the client
 	Empty  bool // the queue has no backlog
 }
@@ -123,7 +122,7 @@ func (f *Flow) change(e Change) {
 		f.raise(c)
 	case PolicyChanged:
 		c.Urgent = e.Urgent
-		c.window.burst = c.window.burst || (c.Urgent && c.Paced)
+		c.window.burst = c.window.burst || c.Urgent
 		f.raise(c)
 	case Stopped:
 		c.running = false

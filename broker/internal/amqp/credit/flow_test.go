@@ -76,7 +76,7 @@ func TestPassedOverConsumerGetsTheNextPlace(t *testing.T) {
 
 func TestOnlyAConsumerThatKeepsUpHasCreditForABurst(t *testing.T) {
 	ch := newChannel(t.Fatalf)
-	p := ch.consume(Options{Paced: true})
+	p := ch.consume(Options{})
 	want := func(when string, credit uint64) {
 		t.Helper()
 		if p.unusedCredit() != credit {
@@ -162,7 +162,7 @@ func TestSlowQosOkLeavesTimeForTheConsume(t *testing.T) {
 func TestUrgentMessagesOfAFormerGlobalCountAreAdmitted(t *testing.T) {
 	ch := newChannel(t.Fatalf)
 	ch.qos(Qos{Count: 5, Global: true})
-	p := ch.consume(Options{Urgent: true, Paced: true})
+	p := ch.consume(Options{Urgent: true})
 	ch.qos(Qos{Count: 1, Global: true})
 	for _, p.kept = range []bool{true, true, true, false} {
 		ch.arrive(p, SmallCost)
@@ -176,7 +176,7 @@ func TestUrgentMessagesOfAFormerGlobalCountAreAdmitted(t *testing.T) {
 func TestCountOfTheNextConsumerLeavesAnUrgentOneItsCredit(t *testing.T) {
 	ch := newChannel(t.Fatalf)
 	ch.qos(Qos{Count: 5})
-	p := ch.consume(Options{Urgent: true, Paced: true})
+	p := ch.consume(Options{Urgent: true})
 	ch.qos(Qos{Count: 1})
 	waiting := p.credit
 	ch.pass(consumeWait)
@@ -188,7 +188,7 @@ func TestCountOfTheNextConsumerLeavesAnUrgentOneItsCredit(t *testing.T) {
 func TestCountThatEndsAGlobalOneLimitsAnUrgentConsumerAtOnce(t *testing.T) {
 	ch := newChannel(t.Fatalf)
 	ch.qos(Qos{Count: 2, Global: true})
-	p := ch.consume(Options{Urgent: true, Paced: true})
+	p := ch.consume(Options{Urgent: true})
 	ch.qos(Qos{Count: 3, EndsGlobal: true})
 	if p.credit != 3 {
 		t.Errorf("the credit is %d, want 3", p.credit)

@@ -37,7 +37,7 @@ func (ch *channel) drawChannelEvent(t *rapid.T) {
 	case "time":
 		ch.pass(rapid.SampledFrom([]time.Duration{10, 60, 250, 1100}).Draw(t, "ms") * time.Millisecond)
 	case "consume":
-		ch.consume(Options{flag("no ack"), flag("urgent"), flag("paced"), flag("costly"), flag("empty")})
+		ch.consume(Options{flag("no ack"), flag("urgent"), flag("costly"), flag("empty")})
 	case "declare":
 		ch.step(Declared{})
 	case "reader":

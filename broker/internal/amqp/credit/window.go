@@ -36,7 +36,7 @@ type window struct {
 // expires unless credit waits for it.
 func firstWindow(o Options) window {
 	if o.Urgent || o.Empty {
-		return window{cost: SmallCost, burst: o.Paced}
+		return window{cost: SmallCost, burst: true}
 	}
 	return window{cost: FirstCostMax}
 }
@@ -69,7 +69,7 @@ func (f *Flow) noteDelay(c *consumer, urgent bool) {
 }
 
 func (f *Flow) reviewLater(c *consumer) {
-	if w := &c.window; c.Paced && !w.reviewing {
+	if w := &c.window; !w.reviewing {
 		w.reviewing = true
 		w.delayed = false
 		w.writes = f.conditions.Writes

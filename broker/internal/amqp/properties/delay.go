@@ -9,7 +9,6 @@ import (
 
 	"weida/broker/internal/amqp/frame"
 	"weida/broker/wire"
-	"weida/internal/cluster/feature"
 	"weida/internal/protocol/schedule"
 )
 
@@ -27,7 +26,7 @@ func Delay(h wire.Headers) (time.Duration, error) {
 	}
 	ms, _ := v.Int()
 	if f, isFloat := v.Float(); isFloat && !math.IsNaN(f) {
-		ms = int64(min(max(f, 0), feature.LongTimeMaxMS+1))
+		ms = int64(min(max(f, 0), wire.LongTimeMaxMS+1))
 	}
 	if text, isText := v.Text(); isText {
 		var err error
@@ -36,7 +35,7 @@ func Delay(h wire.Headers) (time.Duration, error) {
 			return 0, fmt.Errorf("the header %s is %.40q; it must be a number of milliseconds", EntryDelay, text)
 		}
 	}
-	if ms > feature.LongTimeMaxMS {
+	if ms > wire.LongTimeMaxMS {
 		return 0, fmt.Errorf("the header %s is %.40s; the limit is ten years, in milliseconds", EntryDelay, textOf(v))
 	}
 	return time.Duration(max(ms, 0)) * time.Millisecond, nil

@@ -14,6 +14,7 @@ import (
 	"weida/broker/wire"
 	"weida/internal/admin/adminclient"
 	"weida/internal/admin/definitions"
+	"weida/internal/admin/harm"
 	"weida/internal/protocol/routing"
 	"weida/internal/rabbitspec"
 )
@@ -98,12 +99,6 @@ func (s *Store) hostRecord(prefix string) hostRecord {
 		return decodeRecord[hostRecord](h.Spec.Value)
 	}
 	return hostRecord{}
-}
-
-// IsProtected reports whether a Definition is a virtual host that must not be deleted.
-func IsProtected(d *control.DefinitionSpec) bool {
-	protected := decodeRecord[hostRecord](d.Value).Protected
-	return d.Type == routing.HostDefinition && protected != nil && *protected
 }
 
 // PutHost creates or changes a virtual host.
@@ -193,7 +188,7 @@ func (s *Store) DeleteHost(name string, disconnect func() error) error {
 	if err != nil {
 		return err
 	}
-	if h := s.createdHosts()[prefix]; h != nil && IsProtected(&h.Spec) {
+	if h := s.createdHosts()[prefix]; h != nil && harm.IsProtected(&h.Spec) {
 		return httpapi.Refuse(http.StatusPreconditionFailed, wire.BadRequest, "the virtual host %s is protected from "+
 			"deletion; set its protected_from_deletion to false first", httpapi.Quoted(name))
 	}

@@ -64,8 +64,6 @@ class Cluster:
         if config.follows_members:
             _random.shuffle(self._nodes)
         self.publishing = runtime.semaphore(PUBLISHES_IN_FLIGHT)
-        self.has_keys = False  # and the other features of their cluster version
-        self.features: set[str] = set()  # as the nodes name them
         self.name_leases: set[HeldName] = set()  # those that a queue may have
         self._closed = False
         self._members_at: float | None = None  # when the members were last asked for; None before the first answer
@@ -123,16 +121,15 @@ class Cluster:
         return "usable" not in states
 
     def _members_are_outdated(self) -> bool:
-        if self._members_at is None or (self.has_keys and not self._config.follows_members):
+        if self._members_at is None or not self._config.follows_members:
             return False
         age = time.monotonic() - self._members_at
         return age > MEMBERS_MAX_AGE or (age > 1 and any(node.failed_at > self._members_at for node in self._nodes))
 
-    async def supports_keys(self, *, ask_again: bool = False) -> bool:
-        """Reports whether the cluster deduplicates by key. The first call asks a node, and may raise Failure."""
-        if self._members_at is None or (ask_again and not self.has_keys):
+    async def learn_members(self) -> None:
+        """The first call asks a node for the members, and may raise Failure."""
+        if self._members_at is None:
             await self._look_up(MEMBERS).result()
-        return self.has_keys
 
     async def describe(self, queue: str) -> Json:
         """Returns a queue's resource, or raises Failure."""
@@ -172,10 +169,9 @@ class Cluster:
         return answer
 
     def _learn(self, answer: Json) -> None:
+        if "idempotency-keys" not in (answer.get("features") or []):  # it would store a repeated message twice
+            raise Failure("the node is too old for this package; upgrade the cluster", "E1020", temporary=True)
         self._members_at = time.monotonic()
-        # A node that lags may not list the feature yet, but a cluster never loses it.
-        self.features.update(answer.get("features") or [])
-        self.has_keys = "idempotency-keys" in self.features
         if self._config.follows_members:
             urls = {*self._config.urls, *(m["https"] for m in answer.get("members") or [] if m.get("https"))}
             added = urls - {node.url for node in self._nodes}

@@ -54,7 +54,6 @@ class Leases:
         self._on_stale = on_stale  # called when a node answers that a lease has ended
         self.held: set[str] = set()  # the receipts that are neither settled nor lost
         self.unsent: dict[str, Json] = {}  # by receipt; a settlement stays here until a node has answered it
-        self._can_withdraw = True
         self._flush_until = math.inf
 
     def settle(self, receipt: str, verb: str, **fields: str) -> None:
@@ -86,20 +85,9 @@ class Leases:
             self._changed.notify()
 
     async def _send(self, batch: list[Json], timeout: float) -> None:
-        withdraws = [settlement for settlement in batch if settlement["verb"] == "withdraw"]
-        if not self._can_withdraw:
-            for settlement in withdraws:
-                settlement["verb"] = "release"
         path, node = queue_path(self._queue) + "/messages/settle", self._cluster.pick()
         request = Request("POST", path, body=json.dumps({"settlements": batch}).encode())
-        try:
-            results = (await self._cluster.send(node, request, timeout))["results"]
-        except Failure as failure:
-            if not (withdraws and self._can_withdraw and failure.code in ("E5009", "E1020")):
-                raise
-            log.warning("queue %r: the cluster cannot withdraw messages, so each of them loses an attempt", self._queue)
-            self._can_withdraw = False
-            return
+        results = (await self._cluster.send(node, request, timeout))["results"]
         again = None
         for settlement, result in zip(batch, results, strict=True):
             receipt = settlement["receipt"]

@@ -10,7 +10,6 @@ import time
 from collections.abc import Callable, Iterator
 
 from ._cluster import Cluster, HeldName
-from ._errors import Refused
 from ._http import Request
 from ._node import Failure, Json
 from ._runtime import Call
@@ -20,9 +19,6 @@ RENEW_INTERVAL = 2.0
 POLL = 0.25
 # A reader that the program has not called for this long gives up its name.
 IDLE_MAX = 300.0
-# How a cluster or a node without leases refuses one, and how long a reader then goes on before it asks again.
-UNSUPPORTED = ("E1020", "E5009")
-UNSUPPORTED_TIME = 60.0
 
 
 def _current_caller() -> asyncio.Task[object] | threading.Thread:
@@ -81,13 +77,7 @@ class NameLease:
         """Asks for the name. If the cluster has no leases, the answer is held and lacks a cursor."""
         async with self._requesting:
             sent = time.monotonic()
-            try:
-                answer = await send(self._request({"cursor": self.start}, wait))
-            except Refused as error:
-                if error.code not in UNSUPPORTED:
-                    raise
-                self._valid_until = time.monotonic() + UNSUPPORTED_TIME
-                return {"held": True}
+            answer = await send(self._request({"cursor": self.start}, wait))
             if not answer.get("held"):
                 self._forget()
                 for other in self.left_holders():

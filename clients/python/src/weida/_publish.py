@@ -82,7 +82,7 @@ class Outgoing:
         self.result: Published | Error | None = None
 
     def options(self) -> Json:
-        """Returns the fields of a batch that are also parameters. Older nodes refuse them, so defaults are left out."""
+        """Returns the fields of a batch that are also parameters. Defaults are left out."""
         routing = {"priority": int(self.priority), "group": self.group, "routingKey": self.routing_key}
         return self.times | {name: value for name, value in routing.items() if value}
 
@@ -123,8 +123,6 @@ class Outgoing:
         return None
 
     def record_failure(self, failure: Failure, began: float) -> Failure | None:
-        if self.key and failure.code == "E1020":  # the node lags behind the one that has announced keys
-            failure.temporary = True
         if failure.uncertain:
             self.uncertain_since = min(self.uncertain_since, began)
             self.copies.note_unanswered()
@@ -183,7 +181,6 @@ class Publication:
             self._query["within"] = format_duration(seconds("within", within))
             self._timeout += seconds("within", within)
         self._deadline = time.monotonic() + self._timeout
-        self._has_keys: bool | None = None
 
     async def run(self, cluster: Cluster) -> list[Published | Error]:
         failures = 0
@@ -206,24 +203,9 @@ class Publication:
         return [message.result for message in self._messages if message.result]
 
     async def _assign_keys(self, cluster: Cluster) -> None:
-        if self._has_keys is not None:
-            return
-        needed = self._newer_feature()
-        self._has_keys = await cluster.supports_keys(ask_again=bool(needed))
-        if self._has_keys:
-            for message in self._messages:
-                message.key = message.key or uuid.uuid4().hex
-        elif needed:
-            detail = f"the cluster does not support {needed}; upgrade its nodes, or publish without them"
-            raise Failure(detail, "E1020", temporary=False)
-
-    def _newer_feature(self) -> str:
-        """Names what the call needs of the cluster version that has idempotency keys, if anything."""
-        if isinstance(self._to, Exchange):
-            return "exchanges"
-        if any(message.priority for message in self._messages):
-            return "priorities"
-        return "idempotency keys" if any(message.key for message in self._messages) else ""
+        await cluster.learn_members()
+        for message in self._pending:
+            message.key = message.key or uuid.uuid4().hex
 
     async def _attempt(self, cluster: Cluster) -> None:
         """Sends the first pending messages. It raises Failure if some of them need another attempt."""

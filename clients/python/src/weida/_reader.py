@@ -5,7 +5,6 @@ import contextlib
 import json
 import math
 import os
-import re
 import time
 import weakref
 from collections import deque
@@ -29,8 +28,6 @@ PAGE_MAX = 1000
 READ_WAIT = 2.0
 # A store asks for the queue's data losses this often, so that an old one does not excuse a later change of position.
 LOSS_CHECK_INTERVAL = 60.0
-# How the releases without history refuse its paths. Not all of them send a cause.
-UNKNOWN_PATH = re.compile("a name is one segment|there is no /v1/queues/", re.IGNORECASE)
 
 
 @dataclass(frozen=True)
@@ -264,9 +261,6 @@ class Reading:
                     raise Failure(f"{node.url} does not reach the leader of the queue")
                 return answer
             except Failure as failure:
-                if failure.code == "E5009" and UNKNOWN_PATH.search(failure.detail):
-                    detail = f"the node {node.url} is too old to read a history; upgrade the cluster's nodes"
-                    raise Refused(detail, code=failure.code) from None
                 uncertain |= failure.uncertain and request.method == "PUT"
                 if failure.temporary and time.monotonic() >= deadline:
                     raise (Indeterminate if uncertain else Refused)(failure.detail, code=failure.code) from None

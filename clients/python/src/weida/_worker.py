@@ -149,8 +149,7 @@ class Worker:
 
     def finish(self, receipt: str, job: Job, error: BaseException | None) -> None:
         """Settles a job whose handler has returned, or has raised error."""
-        reports = "handler-errors" in self._cluster.features
-        failure = {"error": _describe(error)} if error is not None and reports else {}
+        failure = {"error": _describe(error)} if error is not None else {}
         if error is None:
             self._leases.settle(receipt, "accept")
         elif isinstance(error, Reject):
@@ -180,7 +179,7 @@ class Worker:
         retries = Retries(self._cluster.runtime, self._queue)
         while not self.stopping():
             try:
-                await self._cluster.supports_keys()  # this learns the members
+                await self._cluster.learn_members()
                 policy = (await self._cluster.describe(self._queue)).get("spec", {}).get("delivery", {})
             except Failure as failure:
                 if failure.code == "E5004":
@@ -236,8 +235,6 @@ class Worker:
 
     def _withdraw_unbegun(self) -> None:
         """Returns the jobs that have not begun. One lease has ended, so an operator may have ended all of them."""
-        if not self._cluster.has_keys:  # such a cluster can neither close a consumer nor withdraw
-            return
         for receipt, running in self._running.items():
             if not running.begun:
                 self._leases.settle(receipt, "withdraw")
@@ -249,8 +246,7 @@ class Worker:
         self._polled_at = now
         if self._paused_until:
             self._changed.notify()
-        # A cluster without keys cannot withdraw either, and a release would cost the messages an attempt.
-        if self._waiting and now > self._received_at + self._ack_timeout and self._cluster.has_keys:
+        if self._waiting and now > self._received_at + self._ack_timeout:
             count = len(self._waiting)
             self._withdraw_waiting()
             text = "queue %r: %d messages return to the queue, because no handler became free for them in %g s"

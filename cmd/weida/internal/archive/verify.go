@@ -37,9 +37,6 @@ type Queue struct {
 
 	// Extended reports whether a message has Properties.
 	Extended bool
-	// LargeHeaders reports whether a message has such headers, and Longest is the highest Delay or TTL.
-	LargeHeaders bool
-	Longest      time.Duration
 	// Scheduled reports whether a message has a due time in its headers.
 	Scheduled bool
 	// DelayedInGroups counts the messages after such a one that have a group and an ordinary delay.
@@ -73,13 +70,11 @@ func (q *Queue) count(m *Message) {
 	q.Extended = true
 	headers := m.Headers.Append(nil)
 	q.Bytes += uint64(len(headers))
-	q.LargeHeaders = q.LargeHeaders || wire.HeadersAreLarge(headers)
 	if m.Headers.Get(schedule.Header) != "" {
 		q.Scheduled = q.Scheduled || !m.Settled()
 	} else if q.Scheduled && m.Delay > 0 && m.Headers.Get(wire.HeaderGroup) != "" {
 		q.DelayedInGroups++
 	}
-	q.Longest = max(q.Longest, m.Delay, m.TTL)
 	if m.Age >= wire.AgeSpared*time.Millisecond {
 		q.Oldest = max(q.Oldest, time.Millisecond)
 	} else {

@@ -247,14 +247,7 @@ func (b *backupRun) resources(ctx context.Context, report *Report) (queues, othe
 func listCurrent(ctx context.Context, a *adminclient.Client, k control.Kind, current bool) (
 	[]*adminclient.Resource, error,
 ) {
-	items, err := listWithDelays(ctx, a, k, adminclient.ListOptions{Current: current})
-	if kinds.Of(k).Optional() && adminclient.HasCode(err, wire.BadRequest) {
-		return nil, nil // a cluster has none of these while one of its nodes lacks the route
-	}
-	if current && adminclient.HasCode(err, wire.BadRequest) {
-		err = fmt.Errorf("%w\nthe node may be too old for backups; upgrade the cluster first", err)
-	}
-	return items, err
+	return listWithDelays(ctx, a, k, adminclient.ListOptions{Current: current})
 }
 
 // queueFailure names the queue that failed a backup, and the way around it.

@@ -60,10 +60,6 @@ func (b *backupRun) exchange(ctx context.Context, it *adminclient.Resource, repo
 
 // checkExchange checks an exchange's step, and removes the bindings that the cluster has. These keep their creators.
 func (p *restorePlanner) checkExchange(ctx context.Context, s *restoreStep) error {
-	if p.version < control.MaintenanceVersion {
-		return fmt.Errorf("exchanges need cluster version %d; upgrade all nodes, or pass --skip-exchanges",
-			control.MaintenanceVersion)
-	}
 	for some := s.bindings; len(some) > 0; {
 		n := control.BindBatchLen(some)
 		if invalid := (&control.Bind{Exchange: s.manifest.Name, Bindings: some[:n]}).Validate(); invalid != nil {

@@ -6,8 +6,6 @@ import (
 
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/archive"
-	"weida/internal/admin/adminclient"
-	"weida/internal/cluster/feature"
 )
 
 // A dead message with several targets stays in its queue until all have their copies. This file keeps a restore from
@@ -21,11 +19,6 @@ func (c *queueCopy) saveCopies(ctx context.Context, line *Line) error {
 		list, err = c.client.Copies(ctx, c.name, c.uid)
 		return err
 	})
-	if adminclient.HasCode(err, wire.NeedsUpgrade) {
-		line.Notes = append(line.Notes, "the cluster is too old to tell which targets its dead messages have reached; "+
-			"a restore sends them to all")
-		return nil
-	}
 	for len(list) > 0 && err == nil {
 		uid, copies := list[0].Target, archive.Copies{Target: c.names[list[0].Target]}
 		for ; len(list) > 0 && list[0].Target == uid; list = list[1:] {
@@ -43,9 +36,6 @@ type restoredCopies map[uint64]archive.Ranges
 
 // copiesOf leaves out the targets that are not restored, because only the backup has their copies.
 func (r *restoreRun) copiesOf(s *restoreStep, queues []*restoreStep) restoredCopies {
-	if r.version < feature.RestoredCopies {
-		return nil
-	}
 	all := make(restoredCopies)
 	for _, c := range s.queue.Copies {
 		if i := slices.IndexFunc(queues, func(q *restoreStep) bool { return q.queue.Name == c.Target }); i >= 0 {

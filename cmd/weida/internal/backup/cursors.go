@@ -12,7 +12,6 @@ import (
 	"weida/cmd/weida/internal/archive"
 	"weida/internal/admin/adminclient"
 	"weida/internal/admin/status"
-	"weida/internal/cluster/feature"
 )
 
 // This file keeps the positions of readers true across a backup and a restore.
@@ -41,17 +40,13 @@ func (c *queueCopy) nextOffset(ctx context.Context, at wire.Cursor) (offset uint
 	return offset, err
 }
 
-// origins returns the origins of a backup whose history ends at an offset. An older cluster records none, so its queue
-// is the only one.
+// origins returns the origins of a backup whose history ends at an offset.
 func (c *queueCopy) origins(ctx context.Context, end uint64) (list []archive.HistoryOrigin, _ error) {
 	var answer *status.HistoryOrigins
 	err := c.read(ctx, func() (err error) {
 		answer, err = c.api.HistoryOrigins(ctx, c.name)
 		return err
 	})
-	if adminclient.HasCode(err, wire.NeedsUpgrade, wire.BadRequest) { // an older node does not know the path
-		return []archive.HistoryOrigin{{UID: c.uid, End: end}}, nil
-	}
 	if err != nil {
 		return nil, err
 	}
@@ -68,9 +63,6 @@ func (c *queueCopy) origins(ctx context.Context, end uint64) (list []archive.His
 // keepCursors tells a restored queue which messages it shares with the queue that was backed up, and with the origins
 // of that queue. Without that, an earlier cursor goes back to the first message.
 func (r *restoreRun) keepCursors(ctx context.Context, s *restoreStep) error {
-	if r.version < feature.HistoryOrigins {
-		return nil
-	}
 	for _, origin := range s.queue.History.Origins {
 		origin.End = min(origin.End, s.queue.HistoryEnd())
 		retry := retrier{timeout: r.Timeout}
@@ -93,7 +85,7 @@ func (r *restoreRun) holdReaders(ctx context.Context, queues []*restoreStep) (er
 		switch {
 		case !needed && s.existing == nil && specOf[control.QueueSpec](s.manifest.Spec).Restoring:
 			s.manifest.Spec, err = withRestoring(s.manifest.Spec, false) // the backup was taken during a restore
-		case !needed, r.version < feature.HistoryOrigins, s.holdsReaders(), loaded:
+		case !needed, s.holdsReaders(), loaded:
 		case s.existing == nil:
 			s.manifest.Spec, err = withRestoring(s.manifest.Spec, true)
 		case s.queue.Scheduled, s.delays(), specOf[control.QueueSpec](s.existing.Spec).KeepsHistory():

@@ -6,7 +6,6 @@ import (
 
 	"weida/broker/control"
 	"weida/internal/admin/adminclient"
-	"weida/internal/cluster/feature"
 )
 
 // A restored queue takes no defaults. It keeps the record of those that it has taken, so that it follows them later.
@@ -24,14 +23,11 @@ func encodeDefaults(taken *control.TakenDefaults) json.RawMessage {
 
 // planDefaults gives the manifest of a new queue the record of its defaults.
 func (p *restorePlanner) planDefaults(s *restoreStep) error {
-	switch {
-	case s.queue == nil || s.queue.Defaults == nil:
-	case p.version < feature.QueueDefaults:
-		s.note("at cluster version %d, the values that it had from defaults become its own", p.version)
-	default:
-		if err := json.Unmarshal(s.queue.Defaults, &s.manifest.RestoredDefaults); err != nil {
-			return fmt.Errorf("the record of its defaults cannot be read: %w", err)
-		}
+	if s.queue == nil || s.queue.Defaults == nil {
+		return nil
+	}
+	if err := json.Unmarshal(s.queue.Defaults, &s.manifest.RestoredDefaults); err != nil {
+		return fmt.Errorf("the record of its defaults cannot be read: %w", err)
 	}
 	return nil
 }

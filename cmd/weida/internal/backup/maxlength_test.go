@@ -3,17 +3,12 @@ package backup
 import (
 	"errors"
 	"reflect"
-	"slices"
-	"strings"
 	"testing"
 	"time"
 
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
-	"weida/cmd/weida/internal/archive"
-	"weida/internal/admin/adminclient"
-	"weida/internal/cluster/feature"
 	"weida/internal/testbed/virtual"
 )
 
@@ -40,7 +35,7 @@ func TestRestoreDropsNothingForAMaximumLength(t *testing.T) {
 		}
 		contents := source.backUpAll()
 		target.restoreAll(contents)
-		for name, want := range map[string]string{"count": "is 1, and the backup needs 2", "size": "the backup needs 8"} {
+		for _, name := range []string{"count", "size"} {
 			expect := func(when string, ready, dropped uint64) {
 				t.Helper()
 				if live := target.Live(name); live.Ready != ready || live.Dropped != dropped || live.Delayed != 1 {
@@ -59,14 +54,6 @@ func TestRestoreDropsNothingForAMaximumLength(t *testing.T) {
 			succeed(t, target.lease(name).Accept(target.Ctx))
 			publish()
 			expect("its own limit holds again", 1, 2)
-
-			old := &restorePlanner{restoreRun: &restoreRun{version: feature.RestoredSurplus - 1}}
-			q := contents.Queues[slices.IndexFunc(contents.Queues, func(q *archive.Queue) bool { return q.Name == name })]
-			step := &restoreStep{queue: q, manifest: &adminclient.Manifest{Spec: q.Spec}}
-			err := old.checkMaxLength(step, new(policyOf(q.Spec)), 0, 0)
-			if err == nil || !strings.Contains(err.Error(), want) {
-				t.Errorf("the obstacle in an older cluster is %v, want %q", err, want)
-			}
 		}
 	})
 }

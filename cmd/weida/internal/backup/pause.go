@@ -6,7 +6,6 @@ import (
 
 	"weida/cmd/weida/internal/archive"
 	"weida/internal/admin/adminclient"
-	"weida/internal/cluster/feature"
 )
 
 // A queue that was paused is restored as paused, because it may have a message that no worker must get.
@@ -21,14 +20,11 @@ func pauseOf(it *adminclient.Resource) *archive.Pause {
 
 // planPause decides whether a step pauses its queue. A repeat of a restore that is complete does not.
 func (p *restorePlanner) planPause(s *restoreStep) {
-	switch {
-	case s.queue == nil || s.queue.Pause == nil || s.existing != nil && s.left() == 0:
-	case p.version < feature.Levers:
-		s.note("it was paused, and at cluster version %d it delivers again", p.version)
-	default:
-		s.pauses = true
-		s.note("it is paused, as it was at the backup; `weida resume` lets it deliver")
+	if s.queue == nil || s.queue.Pause == nil || (s.existing != nil && s.left() == 0) {
+		return
 	}
+	s.pauses = true
+	s.note("it is paused, as it was at the backup; `weida resume` lets it deliver")
 }
 
 // pause pauses a queue before it gets its messages, if the plan says so.

@@ -15,7 +15,6 @@ import (
 	"weida/cmd/weida/internal/terminal"
 	"weida/internal/admin/adminclient"
 	"weida/internal/admin/wording"
-	"weida/internal/cluster/feature"
 )
 
 const (
@@ -38,8 +37,8 @@ func (r *restoreRun) load(ctx context.Context, s *restoreStep, progress *termina
 	}
 	p, err := r.client.Producer(ctx, s.queue.Name, client.ProducerOptions{
 		ID: r.producerOf(s), Want: wire.Stored(wire.Written), Patience: r.Timeout,
-		StopAtLoss:    true,                                // a later run could not fill a gap
-		StopAtFailure: r.version >= feature.PublishInOrder, // a later run could not fill one in order
+		StopAtLoss:    true, // a later run could not fill a gap
+		StopAtFailure: true, // a later run could not fill one in order
 	})
 	if adminclient.HasCode(err, wire.ProducerOwned) {
 		return fmt.Errorf("%w\nanother key began this restore; use that key's context", err)
@@ -64,7 +63,7 @@ func (r *restoreRun) load(ctx context.Context, s *restoreStep, progress *termina
 	case adminclient.HasCode(err, wire.SequenceRetired):
 		return fmt.Errorf("%w\n%w", err, errProducerEnded)
 	case s.left() == 0 && adminclient.HasCode(err, wire.SequenceConflict):
-		return nil // the earlier run was below control.MaintenanceVersion, and sent the last message in another form
+		return nil // a run of an earlier release has sent the last message in another form
 	}
 	return err
 }

@@ -189,7 +189,7 @@ func (p *restorePlanner) survey(ctx context.Context) error {
 func (p *restorePlanner) step(r archive.Resource, q *archive.Queue) *restoreStep {
 	m := &adminclient.Manifest{Kind: control.Kind(r.Kind), Name: r.Name, Spec: r.Spec}
 	hasSetter := kinds.Of(m.Kind).HasSetter && (m.Kind != control.KindExchange || r.SetBy != "")
-	if hasSetter && p.version >= control.MaintenanceVersion {
+	if hasSetter {
 		m.SetBy = &r.SetBy
 	}
 	s := &restoreStep{manifest: m, existing: p.existing[wording.Resource(m.Kind, m.Name)], queue: q, progress: r.Progress}
@@ -376,13 +376,11 @@ func (p *restorePlanner) checkMessages(ctx context.Context, s *restoreStep) erro
 	if err := json.Unmarshal(s.spec(), &spec); err != nil {
 		return err
 	}
-	if err := cmp.Or(p.checkLimits(s, spec.Limits, held, heldBytes), p.checkProperties(s)); err != nil {
+	if err := p.checkLimits(s, spec.Limits, held, heldBytes); err != nil {
 		return err
 	}
+	p.noteProperties(s)
 	if err := p.checkHistory(ctx, s, &spec); err != nil {
-		return err
-	}
-	if err := p.checkMaxLength(s, &spec.Delivery, held, heldBytes); err != nil {
 		return err
 	}
 	if p.DryRun { // a real run waits for the nodes
@@ -395,9 +393,6 @@ func (p *restorePlanner) checkMessages(ctx context.Context, s *restoreStep) erro
 
 // checkProducer checks that a queue which has all its messages can confirm the last one again.
 func (p *restorePlanner) checkProducer(ctx context.Context, s *restoreStep) error {
-	if p.version < control.DeliveryVersion { // an id that was retired leaves no trace there
-		return nil
-	}
 	ids, err := p.api.Users(ctx, s.queue.Name, status.Producers)
 	if err == nil && !slices.ContainsFunc(ids, func(u adminclient.User) bool { return u.ID == p.producerOf(s) }) {
 		return errProducerEnded

@@ -2,7 +2,6 @@ package backup
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -14,7 +13,6 @@ import (
 	"weida/cmd/weida/internal/archive"
 	"weida/internal/admin/adminclient"
 	"weida/internal/admin/status"
-	"weida/internal/cluster/feature"
 )
 
 // A source's position is in the producers of its queue, which a restore does not bring back. A restored source that
@@ -68,10 +66,6 @@ func (p *restorePlanner) readsByPosition(spec *control.ConnectorSpec, saved *arc
 
 // holdSource makes a source wait for the operator. Where its protocol allows that, it will start at its position.
 func (p *restorePlanner) holdSource(s *restoreStep, spec *control.ConnectorSpec) error {
-	if p.version < feature.WaitingSources {
-		return errors.New("it would repeat or skip messages, and the cluster cannot make it wait; upgrade all nodes, or " +
-			"pass --skip-connectors")
-	}
 	if spec.Policy == nil {
 		spec.Policy = make(map[string]string)
 	}

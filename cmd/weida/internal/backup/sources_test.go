@@ -119,9 +119,5 @@ func TestWhichRestoredSourcesWait(t *testing.T) {
 		if err != nil || waits != x.waits || spec.Policy["startAt"] != x.startAt {
 			t.Errorf("%+v gets the policy %v, %v", x, spec.Policy, err)
 		}
-		p.version = 9
-		if _, err := p.fitConnector(&restoreStep{progress: x.saved}, &spec); (err != nil) != x.waits {
-			t.Errorf("%+v at cluster version 9: %v", x, err)
-		}
 	}
 }

@@ -81,8 +81,7 @@ func Read(ctx context.Context, a *adminclient.Client) (*Snapshot, error) {
 		default:
 			s.Others[k.Kind], err = list[json.RawMessage](ctx, a, k.Kind)
 		}
-		tooOld := k.Optional() && adminclient.HasCode(err, wire.BadRequest)
-		if err != nil && !tooOld {
+		if err != nil {
 			return nil, err
 		}
 	}

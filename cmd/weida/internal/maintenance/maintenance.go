@@ -14,23 +14,9 @@ import (
 	"weida/internal/admin/adminclient"
 	"weida/internal/admin/status"
 	"weida/internal/admin/wording"
-	"weida/internal/cluster/feature"
 )
 
-// TransferWarning says why a leadership may not stay where a transfer takes it, or returns "".
-func TransferWarning(ctx context.Context, a *adminclient.Client, t *status.TransferResponse) string {
-	if t.Group == status.ControlName {
-		return ""
-	}
-	if c, err := a.Cluster(ctx); err != nil || c.ClusterVersion.Current >= feature.ChosenLeaders {
-		return "" // the request has succeeded, so an error here must not fail the command
-	}
-	return fmt.Sprintf("below cluster version %d, the leadership may move again to balance the nodes, unless "+
-		"spec.placement.preferredLeader names the node", feature.ChosenLeaders)
-}
-
-// WaitLeader waits until a node leads a group. Below feature.ChosenLeaders the node may lead too briefly to be seen, if
-// the transfer has made the leaderships uneven.
+// WaitLeader waits until a node leads a group.
 func WaitLeader(ctx context.Context, a *adminclient.Client, group, node string, limit time.Duration) error {
 	began := time.Now()
 	return adminclient.Poll(ctx, func() (bool, error) {

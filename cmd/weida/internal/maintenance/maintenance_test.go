@@ -32,24 +32,6 @@ func TestWaitForALeaderEnds(t *testing.T) {
 	}
 }
 
-func TestTransferWarnsBelowItsVersion(t *testing.T) {
-	for version, want := range map[uint32]bool{8: true, 9: false} {
-		node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-			s := status.ClusterStatus{ClusterVersion: status.ClusterVersion{Current: version}}
-			if err := json.NewEncoder(w).Encode(s); err != nil {
-				t.Error(err)
-			}
-		}))
-		for _, begun := range []bool{true, false} {
-			transfer := &status.TransferResponse{Group: "queue/a", Begun: begun}
-			if got := TransferWarning(t.Context(), adminclient.New(node.URL), transfer); (got != "") != want {
-				t.Errorf("at version %d, begun %t: %q", version, begun, got)
-			}
-		}
-		node.Close()
-	}
-}
-
 func TestDrainWaitOutlastsAStaleRegistry(t *testing.T) {
 	var asked atomic.Int32
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {

@@ -14,7 +14,6 @@ import (
 	"weida/cmd/weida/internal/exit"
 	"weida/cmd/weida/internal/remote"
 	"weida/internal/admin/wording"
-	"weida/internal/cluster/feature"
 )
 
 // CheckNames rejects a queue name or id that does not fit in a frame. what names the kind of id.
@@ -30,7 +29,7 @@ func CheckNames(queue, what, id string) error {
 
 const (
 	// messageTimeMax is the longest delay or time to live of a message.
-	messageTimeMax = feature.LongTimeMaxMS * time.Millisecond
+	messageTimeMax = wire.LongTimeMaxMS * time.Millisecond
 	// releaseDelayMax is the longest delay of a release.
 	releaseDelayMax = wire.DurationMax * time.Millisecond
 )

@@ -14,7 +14,6 @@ import (
 	"weida/broker/wire"
 	"weida/internal/admin/wording"
 	"weida/internal/cluster/capacity"
-	"weida/internal/cluster/feature"
 	"weida/internal/protocol/deaths"
 	"weida/internal/protocol/schedule"
 	"weida/internal/rabbitspec/header"
@@ -150,7 +149,7 @@ func (s *replaySelection) dueOf(m *client.Record) time.Time {
 	value := schedule.In(m.Headers)
 	if value == schedule.AfterDelay {
 		ms, _ := strconv.ParseInt(client.ExpandHeaders(m.Headers).Get("x-delay"), 10, 64)
-		return m.Time.Add(-time.Duration(min(max(ms, -feature.LongTimeMaxMS), 0)) * time.Millisecond)
+		return m.Time.Add(-time.Duration(min(max(ms, -wire.LongTimeMaxMS), 0)) * time.Millisecond)
 	}
 	if due := time.UnixMilli(schedule.Time(value)); due.After(m.Time) {
 		return due

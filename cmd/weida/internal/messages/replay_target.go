@@ -3,7 +3,6 @@ package messages
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -17,7 +16,6 @@ import (
 	"weida/internal/admin/adminclient"
 	"weida/internal/admin/status"
 	"weida/internal/cluster/capacity"
-	"weida/internal/cluster/feature"
 	"weida/internal/host/wait"
 )
 
@@ -40,7 +38,7 @@ type replayTarget struct {
 	consumed bool          // consumers are taking its messages
 }
 
-// openTarget asks the admin API, which older clusters have too. If that fails, it asks the queue's leader.
+// openTarget asks the admin API. If that fails, it asks the queue's leader.
 func openTarget(ctx context.Context, cluster remote.Cluster, c *client.Client, o *ReplayOptions) (
 	*replayTarget, error,
 ) {
@@ -59,14 +57,8 @@ func openTarget(ctx context.Context, cluster remote.Cluster, c *client.Client, o
 		return &d.Queue, err
 	}
 	err := t.refresh(ctx)
-	e, refused := errors.AsType[*wire.Error](err)
-	older := refused && e.Code == wire.NeedsUpgrade
 	switch {
 	case err == nil:
-		return t, nil
-	case older: // a script that needed no admin API must keep working during an upgrade
-		fmt.Fprintf(o.Warnings, "warning: the target is not checked, and its policy may drop messages; below cluster "+
-			"version %d, the check needs an `admin` address in the context file that answers\n", feature.AskQueue)
 		return t, nil
 	case o.AllowDrops:
 		fmt.Fprintln(o.Warnings, "warning: without the admin API, the target is not checked; its policy may drop messages")
@@ -129,7 +121,7 @@ func (t *replayTarget) watchDrops(ctx context.Context) (check func() error) {
 	}
 }
 
-// countDrops asks the target's leader, and below cluster version 10 the admin API.
+// countDrops asks the target's leader. If that fails, it asks the admin API.
 func (t *replayTarget) countDrops(ctx context.Context) (_ status.Drops, known bool) {
 	if !t.WatchesDrops() {
 		return status.Drops{}, false

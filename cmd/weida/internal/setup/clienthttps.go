@@ -163,8 +163,8 @@ func (h *httpsFiles) context() (c httpsContext, authorities string, warnings []s
 	for _, n := range h.nodes {
 		switch {
 		case !n.Known:
-			warnings = append(warnings, fmt.Sprintf("%s lacks node %s, which is down or of an earlier release; "+
-				"`weida client https` adds it once it runs this release", httpsFileName, n.Name))
+			warnings = append(warnings, fmt.Sprintf("%s lacks node %s, which is down; "+
+				"`weida client https` adds it once it runs", httpsFileName, n.Name))
 		case n.URL == "":
 		case n.Authority != "" && !n.Proxied:
 			own = append(own, n)

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io/fs"
 	"net"
-	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
@@ -74,7 +73,7 @@ func (e *Enrolment) Prepare(ctx context.Context, cluster remote.Cluster, arg str
 	if err := e.readCluster(ctx); err != nil {
 		return err
 	}
-	if list, err := e.api.AMQPConnections(ctx, "", ""); err == nil { // only for a warning; a release lacks the route
+	if list, err := e.api.AMQPConnections(ctx, "", ""); err == nil { // only for a warning
 		e.amqp = list.Nodes
 	}
 	if m := e.member(); m != nil && m.Status.Zone != "" && len(e.Layout.Zones) == 0 {
@@ -200,9 +199,6 @@ func (e *Enrolment) Run(ctx context.Context) (done Enrolled, err error) {
 // readCluster reads the settings and the members.
 func (e *Enrolment) readCluster(ctx context.Context) (err error) {
 	e.settings, err = e.api.JoinSettings(ctx)
-	if refused, ok := errors.AsType[*adminclient.Error](err); ok && refused.Status == http.StatusNotFound {
-		return fmt.Errorf("%w\nthe node at %s is too old for --out; upgrade the cluster first", err, e.api.Address())
-	}
 	if err != nil {
 		return err
 	}

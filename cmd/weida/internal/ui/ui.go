@@ -63,7 +63,7 @@ func Run(ctx context.Context, cluster *adminclient.Client, o Options) error {
 	return nil
 }
 
-// newHandler serves the page from this program, so the nodes may be of an earlier release.
+// newHandler serves the page from this program, and passes its requests to a node.
 func newHandler(cluster *adminclient.Client, secret string) http.Handler {
 	return requireLoopbackHost(admin.WithPage(requireOwnPage(secret, newProxy(cluster))))
 }

@@ -141,26 +141,6 @@ func TestLostAnswer(t *testing.T) {
 	expect(t, http.StatusGatewayTimeout, `"outcome":"indeterminate"`, "POST", url+"/v1/queues/a/messages")
 }
 
-func TestEarlierRelease(t *testing.T) {
-	var isAdmin atomic.Bool
-	url := startProxy(t, func(w http.ResponseWriter, r *http.Request) {
-		switch {
-		case r.Method == http.MethodPost:
-			w.WriteHeader(http.StatusMethodNotAllowed)
-		case r.URL.Path != "/v1/status":
-			w.WriteHeader(http.StatusNotFound)
-		case isAdmin.Load():
-			_, _ = io.WriteString(w, `{"messages":true}`)
-		default:
-			http.Error(w, `{"code":"E1201","message":"no"}`, http.StatusForbidden)
-		}
-	})
-	expect(t, http.StatusOK, `"role":"client","permissions":{"publish":[]`, "GET", url+"/v1/whoami")
-	isAdmin.Store(true)
-	expect(t, http.StatusOK, `"admin":["*"]},"messages":true`, "GET", url+"/v1/whoami")
-	expect(t, http.StatusConflict, "earlier release", "POST", url+"/v1/queues/a/purge")
-}
-
 // lines passes each write to a channel.
 type lines chan string
 
