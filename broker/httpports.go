@@ -69,7 +69,8 @@ func (p *httpPorts) listen(c *Config, node admin.Node, keys access.Keys, message
 		return err
 	}
 	if https.source != nil {
-		page := p.issuers.WithLogins(admin.WithPage(handlers.API(keys))) // the page has the form for the token
+		page := admin.WithPage(handlers.API(keys)) // the page has the form for the token
+		page = p.issuers.WithLogins(admin.WithOrigins(p.issuers.Origins, page))
 		handler := httpapi.MarkHTTPS(handlers.WithRabbitMQAPI(rabbitAPI, keys, page))
 		p.https, err = listenHTTP("https", c.HTTPS.Listen, handler, https.source.TLS(), c.Log)
 		if err != nil {

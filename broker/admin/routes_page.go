@@ -64,6 +64,16 @@ func WithPage(next http.Handler) http.Handler {
 	})
 }
 
+// WithOrigins returns a handler that lets the web page of next contact some other origins.
+func WithOrigins(origins func() []string, next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.EscapedPath() == "/" {
+			r = httpapi.AllowOrigins(r, origins())
+		}
+		next.ServeHTTP(w, r)
+	})
+}
+
 func servePageFile(w http.ResponseWriter, c *httpapi.Call, name, kind string) error {
 	name += c.Name
 	body, err := pageFiles.ReadFile("page/" + name)

@@ -23,7 +23,7 @@ type layer struct {
 const system = " os net log syscall math/rand"
 
 // drivers lists the directories that a connector's driver may import.
-const drivers = "broker/connector/driver broker/wire internal/rabbitspec/header"
+const drivers = "broker/connector/driver broker/wire internal/rabbitspec/header internal/protocol/foreign"
 
 // benchmarks lists the directories that every benchmark with a cluster may import.
 const benchmarks = "bench/internal/amqp bench/internal/cluster bench/internal/load bench/internal/report " +
@@ -60,7 +60,7 @@ var layerTable = []layer{
 	{"internal/cluster/placement", "", "", "time" + system},
 	{"internal/testhook", "fsync", "", system},
 	{"internal/host/cgroup", "fsync", "", system},
-	{"internal/cluster/clocks", "", "", system},
+	{"internal/cluster/clocks", "internal/admin/status", "", system},
 	{"internal/host/mount", "internal/text/input", "golang.org/x/sys/unix", "net log"},
 	{"internal/host/slowlock", "", "", system},
 	{"internal/host/wait", "", "", system},
@@ -85,6 +85,8 @@ var layerTable = []layer{
 	{"internal/rabbitspec", "broker/control broker/wire internal/protocol/routing", "", system},
 	{"internal/rabbitspec/header", "", "", system},
 	{"broker/wire", "broker/wire", "github.com/quic-go/quic-go/quicvarint", system},
+	{"internal/protocol/foreign", "broker/wire", "", system},
+	{"broker/connector/driver", drivers, "", "os log syscall"},
 	{"internal/protocol/retry", "broker/wire", "", system},
 	{"internal/protocol/copies", "broker/wire", "", system},
 	{"internal/protocol/schedule", "broker/wire", "", system},
@@ -302,7 +304,7 @@ var layerTable = []layer{
 		"bench/nats", "bench/internal/load internal/testbed/testca",
 		"github.com/nats-io/nats.go golang.org/x/sync/errgroup", "",
 	},
-	{"examples", "broker/client", "", ""},
+	{"examples", "broker", "", ""},
 	{"clients", "", "", ""},
 	{"internal/testbed/inprocess", "broker raftstore fsync internal", "", ""},
 	{"internal/testbed/virtual", "internal/host/socket internal/protocol/compression", "", ""},

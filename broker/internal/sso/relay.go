@@ -11,7 +11,6 @@ import (
 	"net/url"
 	"strings"
 
-	"weida/broker/internal/httpapi"
 	"weida/internal/host/webclient"
 )
 
@@ -42,7 +41,7 @@ type oauthError struct {
 	Description string `json:"error_description"`
 }
 
-func (e *oauthError) write(w http.ResponseWriter) { httpapi.WriteJSON(w, e.status, e) }
+func (e *oauthError) write(w http.ResponseWriter) { writeJSON(w, e.status, e) }
 
 // oauthClient is a client of an issuer's login.
 type oauthClient struct {
@@ -164,7 +163,7 @@ func (s *Issuers) pass(ctx context.Context, w http.ResponseWriter, t *relayTarge
 		s.relayFailures.Do(func() { t.issuer.log.Warn("a login cannot be passed on to the provider", "err", err) })
 		return &oauthError{http.StatusBadGateway, "", "the provider does not answer the node"}
 	}
-	httpapi.WriteJSON(w, status, withoutSecret(body, t.client.id, secret))
+	writeJSON(w, status, withoutSecret(body, t.client.id, secret))
 	return nil
 }
 

@@ -17,7 +17,6 @@ import (
 	"weida/broker/control"
 	"weida/broker/internal/access"
 	"weida/broker/internal/datadir"
-	"weida/broker/internal/httpapi"
 	"weida/fsync"
 	"weida/internal/admin/status"
 	"weida/internal/testbed/issuer"
@@ -353,8 +352,8 @@ func TestLoginsOfThePage(t *testing.T) {
 	virtual.Test(t, func(t *testing.T) {
 		r := start(t)
 		r.accepts(r.provider.Token(ann))
-		handler := r.WithLogins(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			fmt.Fprint(w, httpapi.AllowedOrigins(r))
+		handler := r.WithLogins(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			fmt.Fprint(w, r.Origins())
 		}))
 		get := func(path string) string {
 			w := httptest.NewRecorder()

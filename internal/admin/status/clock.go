@@ -3,9 +3,10 @@ package status
 import (
 	"fmt"
 	"time"
-
-	"weida/internal/cluster/clocks"
 )
+
+// ClockTolerance is the largest difference between two clocks that counts as agreement.
+const ClockTolerance = 5 * time.Second
 
 // ReasonClock is the reason of the notice about a node whose wall clock differs from those of its peers.
 const ReasonClock = "ClockDiffers"
@@ -17,7 +18,7 @@ func (c *Cluster) clockNotices() (list []Notice) {
 		if offset < 0 {
 			direction = "behind"
 		}
-		if offset.Abs() > clocks.Tolerance {
+		if offset.Abs() > ClockTolerance {
 			list = append(list, Notice{
 				Object: "node/" + c.nameOf(f), State: "wrong clock", Reason: ReasonClock, Unhealthy: true,
 				Message: fmt.Sprintf("its clock is %v %s its peers'; check its time synchronisation with `weida doctor`",

@@ -11,10 +11,12 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"weida/internal/admin/status"
 )
 
 // Tolerance is the largest difference between two clocks that counts as agreement.
-const Tolerance = 5 * time.Second
+const Tolerance = status.ClockTolerance
 
 // Set holds this node's clocks, and the last reading of each peer's wall clock. A reading advances with this node's
 // monotonic clock. Any goroutine may call the methods.

@@ -1,20 +1,20 @@
 // Package headernames keeps the capitals of the header names that a user has typed. Stored keys are in lower case, and
-// AMQP consumers and sinks get the names that driver.HeaderNames records for them.
+// AMQP consumers and sinks get the names that foreign.HeaderNames records for them.
 package headernames
 
 import (
 	"slices"
 	"strings"
 
-	"weida/broker/connector/driver"
 	"weida/broker/wire"
 	"weida/internal/protocol/compression"
+	"weida/internal/protocol/foreign"
 	"weida/internal/rabbitspec/header"
 )
 
 // properties are the headers that set a property of a message, which they do only in lower case.
 var properties = []string{
-	driver.HeaderContentType, driver.HeaderContentEncoding, driver.HeaderMessageID, driver.HeaderCorrelationID,
+	foreign.HeaderContentType, foreign.HeaderContentEncoding, foreign.HeaderMessageID, foreign.HeaderCorrelationID,
 	header.ReplyTo,
 }
 
@@ -35,10 +35,10 @@ func Lower(typed wire.Headers) wire.Headers {
 		return lower
 	}
 	slices.Sort(entries) // so that a repeat stores the same bytes
-	if earlier := lower.Get(driver.HeaderNames); earlier != "" {
+	if earlier := lower.Get(foreign.HeaderNames); earlier != "" {
 		entries = slices.Insert(entries, 0, earlier)
 	}
-	recorded := lower.With(driver.HeaderNames, strings.Join(entries, "&"))
+	recorded := lower.With(foreign.HeaderNames, strings.Join(entries, "&"))
 	if recorded.Validate() != nil {
 		return lower
 	}

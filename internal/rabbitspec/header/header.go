@@ -1,4 +1,4 @@
-// Package header names the headers that stand for the parts of a RabbitMQ message. Package driver names those that all
+// Package header names the headers that stand for the parts of a RabbitMQ message. Package foreign names those that all
 // protocols have. It is apart from package rabbitspec because the Go client links it.
 package header
 

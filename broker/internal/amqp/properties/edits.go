@@ -9,9 +9,9 @@ import (
 	"strings"
 	"time"
 
-	"weida/broker/connector/driver"
 	"weida/broker/internal/amqp/frame"
 	"weida/broker/wire"
+	"weida/internal/protocol/foreign"
 	"weida/internal/rabbitspec/header"
 )
 
@@ -20,14 +20,14 @@ import (
 
 // edits are the fields of a message that have not been matched with a stored property or entry yet.
 type edits struct {
-	fields   []driver.Field
+	fields   []foreign.Field
 	names    map[string]bool // of all fields
 	expanded bool
 }
 
 // take returns the present text of a stored property or entry, or false if it was removed.
 func (e *edits) take(name, stored string) (text string, kept bool) {
-	if i := slices.IndexFunc(e.fields, func(f driver.Field) bool { return f.Name == name }); i >= 0 {
+	if i := slices.IndexFunc(e.fields, func(f foreign.Field) bool { return f.Name == name }); i >= 0 {
 		text = string(e.fields[i].Value)
 		e.fields = slices.Delete(e.fields, i, i+1)
 		return text, true
@@ -37,9 +37,9 @@ func (e *edits) take(name, stored string) (text string, kept bool) {
 
 // applyEdits gives the properties and the entries of p the values that the headers have for them. It returns the fields
 // that p does not have.
-func applyEdits(p *frame.Properties, h wire.Headers) (added []driver.Field) {
+func applyEdits(p *frame.Properties, h wire.Headers) (added []foreign.Field) {
 	e := edits{names: make(map[string]bool), expanded: h.Get(wire.HeaderAMQPExpanded) != ""}
-	for _, f := range driver.Unpack(h) {
+	for _, f := range foreign.Unpack(h) {
 		if e.names[f.Name] = true; !isOwn(f.Name) {
 			e.fields = append(e.fields, f)
 		}
@@ -52,7 +52,7 @@ func applyEdits(p *frame.Properties, h wire.Headers) (added []driver.Field) {
 			continue
 		}
 		clearProperty(p, stored.Name)
-		if edited := (driver.Field{Name: stored.Name, Value: []byte(text)}); kept && text != "" && !setProperty(p, edited) {
+		if edited := (foreign.Field{Name: stored.Name, Value: []byte(text)}); kept && text != "" && !setProperty(p, edited) {
 			added = append(added, edited)
 		}
 	}

@@ -12,10 +12,10 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"weida/broker/connector/driver"
 	"weida/broker/internal/amqp/frame"
 	"weida/broker/wire"
 	"weida/internal/protocol/deaths"
+	"weida/internal/protocol/foreign"
 	"weida/internal/protocol/routing"
 	"weida/internal/protocol/schedule"
 	"weida/internal/rabbitspec/header"
@@ -36,10 +36,10 @@ type textProperty struct {
 
 func textProperties(p *frame.Properties) []textProperty {
 	return []textProperty{
-		{driver.HeaderContentType, &p.ContentType, frame.HasContentType},
-		{driver.HeaderContentEncoding, &p.ContentEncoding, frame.HasContentEncoding},
-		{driver.HeaderMessageID, &p.MessageID, frame.HasMessageID},
-		{driver.HeaderCorrelationID, &p.CorrelationID, frame.HasCorrelationID},
+		{foreign.HeaderContentType, &p.ContentType, frame.HasContentType},
+		{foreign.HeaderContentEncoding, &p.ContentEncoding, frame.HasContentEncoding},
+		{foreign.HeaderMessageID, &p.MessageID, frame.HasMessageID},
+		{foreign.HeaderCorrelationID, &p.CorrelationID, frame.HasCorrelationID},
 		{header.ReplyTo, &p.ReplyTo, frame.HasReplyTo},
 		{header.Type, &p.Type, frame.HasType},
 		{header.AppID, &p.AppID, frame.HasAppID},
@@ -52,7 +52,7 @@ func textProperties(p *frame.Properties) []textProperty {
 func Headers(raw []byte, p *frame.Properties) wire.Headers {
 	h := append(make(wire.Headers, 0, 3), wire.Header{Key: wire.HeaderAMQPProperties, Value: string(raw)})
 	if p.ContentType != "" {
-		h = append(h, wire.Header{Key: driver.HeaderContentType, Value: p.ContentType})
+		h = append(h, wire.Header{Key: foreign.HeaderContentType, Value: p.ContentType})
 	}
 	if p.Priority > 0 {
 		h = append(h, wire.Header{Key: wire.HeaderPriority, Value: strconv.Itoa(int(p.Priority))})
@@ -82,7 +82,7 @@ func Append(dst []byte, h wire.Headers) []byte {
 	p, stored := parse(dst[start:])
 	mayEdit := func(one wire.Header) bool {
 		switch one.Key {
-		case driver.HeaderContentType:
+		case foreign.HeaderContentType:
 			return one.Value != p.ContentType
 		case wire.HeaderPriority:
 			return !standsFor(h.Priority(), p.Priority)
@@ -142,13 +142,13 @@ func merge(p *frame.Properties, h wire.Headers) {
 		p.Headers = p.Headers.With(header.GroupEntry, frame.String(group))
 	}
 	// Other brokers carry these as headers with capitals. Such a header stays, and also sets the property.
-	for _, name := range []string{driver.HeaderContentType, driver.HeaderContentEncoding} {
-		setProperty(p, driver.Field{Name: name, Value: []byte(h.Get(name))})
+	for _, name := range []string{foreign.HeaderContentType, foreign.HeaderContentEncoding} {
+		setProperty(p, foreign.Field{Name: name, Value: []byte(h.Get(name))})
 	}
 }
 
 // setProperty stores a field in its property, if it has one that is unset and can hold the value.
-func setProperty(p *frame.Properties, f driver.Field) bool {
+func setProperty(p *frame.Properties, f foreign.Field) bool {
 	text := string(f.Value)
 	switch {
 	case text == "" || len(text) > frame.MaxShortString || !utf8.ValidString(text):
@@ -174,7 +174,7 @@ func setProperty(p *frame.Properties, f driver.Field) bool {
 }
 
 // addEntry adds a field to a header table, as a string. A repeated name becomes an array.
-func addEntry(t frame.Table, f driver.Field) frame.Table {
+func addEntry(t frame.Table, f foreign.Field) frame.Table {
 	value := frame.String(string(f.Value))
 	i := slices.IndexFunc(t, func(entry frame.Field) bool { return entry.Name == f.Name })
 	if i < 0 {

@@ -8,10 +8,10 @@ import (
 	"strings"
 	"testing"
 
-	"weida/broker/connector/driver"
 	"weida/broker/internal/amqp/frame"
 	"weida/broker/internal/amqp/properties"
 	"weida/broker/wire"
+	"weida/internal/protocol/foreign"
 )
 
 func task() frame.Properties {
@@ -73,7 +73,7 @@ func TestHeadersAddedToStoredPropertiesAreDelivered(t *testing.T) {
 func TestHeadersOfOtherProducersAreStrings(t *testing.T) {
 	t.Parallel()
 	long := strings.Repeat("r", 256)
-	var fields []driver.Field
+	var fields []foreign.Field
 	for _, f := range [][2]string{
 		{"Content-Type", "text/csv"},
 		{"correlation-id", "c"},
@@ -84,9 +84,9 @@ func TestHeadersOfOtherProducersAreStrings(t *testing.T) {
 		{wire.HeaderPriority, "7"},
 		{wire.HeaderAMQPProperties, "malformed"},
 	} {
-		fields = append(fields, driver.Field{Name: f[0], Value: []byte(f[1])})
+		fields = append(fields, foreign.Field{Name: f[0], Value: []byte(f[1])})
 	}
-	h, err := driver.Pack(fields)
+	h, err := foreign.Pack(fields)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -136,7 +136,7 @@ func TestExpandKeepsTheNumberOfHeadersWithinTheLimit(t *testing.T) {
 func FuzzAppend(f *testing.F) {
 	raw, _ := store(task())
 	f.Add(string(raw), "a", "b")
-	f.Add("", driver.HeaderNames, "a=A")
+	f.Add("", foreign.HeaderNames, "a=A")
 	f.Fuzz(func(t *testing.T, stored, key, value string) {
 		h := wire.Headers{{Key: wire.HeaderAMQPProperties, Value: stored}, {Key: key, Value: value}}
 		if h.Validate() == nil && len(stored) < frame.MaxValues {

@@ -8,9 +8,9 @@ import (
 	"strings"
 	"time"
 
-	"weida/broker/connector/driver"
 	"weida/broker/internal/amqp/frame"
 	"weida/broker/wire"
+	"weida/internal/protocol/foreign"
 	"weida/internal/rabbitspec/header"
 )
 
@@ -25,16 +25,16 @@ func Expand(h wire.Headers) wire.Headers {
 	applyEdits(&p, h)
 	h = slices.Clone(h)
 	h[slices.IndexFunc(h, isStoredProperties)].Value = string(p.Append(nil))
-	given := driver.Unpack(h)
+	given := foreign.Unpack(h)
 	fields := slices.Clip(given)
 	for _, f := range textForm(&p) {
-		named := func(other driver.Field) bool { return other.Name == f.Name }
+		named := func(other foreign.Field) bool { return other.Name == f.Name }
 		if !isOwn(strings.ToLower(f.Name)) && !slices.ContainsFunc(given, named) && len(fields) < 2*wire.HeaderCountMax {
 			fields = append(fields, f)
 		}
 	}
 	if len(fields) > len(given) && h.Get(wire.HeaderAMQPExpanded) == "" {
-		fields = append(fields, driver.Field{Name: wire.HeaderAMQPExpanded, Value: []byte("1")})
+		fields = append(fields, foreign.Field{Name: wire.HeaderAMQPExpanded, Value: []byte("1")})
 	}
 	for ; len(fields) > len(given); fields = fields[:len(fields)-1] {
 		if expanded, ok := pack(fields); ok {
@@ -48,14 +48,14 @@ func isStoredProperties(h wire.Header) bool {
 	return strings.EqualFold(h.Key, wire.HeaderAMQPProperties)
 }
 
-// pack is driver.Pack without a limit on the size of the values. The text form is never stored, and repeats the stored
+// pack is foreign.Pack without a limit on the size of the values. The text form is never stored, and repeats the stored
 // properties, so the limit of stored headers would be too low.
-func pack(fields []driver.Field) (wire.Headers, bool) {
-	names := make([]driver.Field, len(fields))
+func pack(fields []foreign.Field) (wire.Headers, bool) {
+	names := make([]foreign.Field, len(fields))
 	for i, f := range fields {
 		names[i].Name = f.Name
 	}
-	h, err := driver.Pack(names)
+	h, err := foreign.Pack(names)
 	if err != nil {
 		return nil, false
 	}
@@ -66,8 +66,8 @@ func pack(fields []driver.Field) (wire.Headers, bool) {
 }
 
 // textForm returns a field for each property that is set, and for each entry of the header table.
-func textForm(p *frame.Properties) (fields []driver.Field) {
-	add := func(name, value string) { fields = append(fields, driver.Field{Name: name, Value: []byte(value)}) }
+func textForm(p *frame.Properties) (fields []foreign.Field) {
+	add := func(name, value string) { fields = append(fields, foreign.Field{Name: name, Value: []byte(value)}) }
 	for _, property := range textProperties(p) {
 		if *property.value != "" {
 			add(property.header, *property.value)

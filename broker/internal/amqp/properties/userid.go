@@ -3,15 +3,15 @@ package properties
 import (
 	"bytes"
 
-	"weida/broker/connector/driver"
 	"weida/broker/wire"
+	"weida/internal/protocol/foreign"
 	"weida/internal/rabbitspec/header"
 )
 
 // UserID returns the property user-id that an AMQP consumer gets for a message with these encoded headers, or "".
 func UserID(encoded []byte) string {
 	has := func(key string) bool { return bytes.Contains(encoded, []byte(key)) }
-	if !has(header.UserID) && !has(wire.HeaderAMQPProperties) && !has(driver.HeaderNames) {
+	if !has(header.UserID) && !has(wire.HeaderAMQPProperties) && !has(foreign.HeaderNames) {
 		return ""
 	}
 	h, _ := wire.ParseHeaders(encoded) // invalid headers are refused elsewhere

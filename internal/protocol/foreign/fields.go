@@ -1,4 +1,5 @@
-package driver
+// Package foreign converts between the headers of other brokers and weida's.
+package foreign
 
 import (
 	"net/url"
@@ -6,6 +7,14 @@ import (
 	"strings"
 
 	"weida/broker/wire"
+)
+
+// The headers that carry what the protocols have in common.
+const (
+	HeaderContentType     = "content-type"
+	HeaderContentEncoding = "content-encoding"
+	HeaderMessageID       = "message-id"
+	HeaderCorrelationID   = "correlation-id"
 )
 
 // HeaderNames has the original name of each header that Pack renamed, as a URL query: x-trace-id=X-Trace-Id.

@@ -1,4 +1,4 @@
-package driver_test
+package foreign_test
 
 import (
 	"bytes"
@@ -6,13 +6,13 @@ import (
 	"strings"
 	"testing"
 
-	"weida/broker/connector/driver"
 	"weida/broker/wire"
+	"weida/internal/protocol/foreign"
 )
 
-func fields(names ...string) (list []driver.Field) {
+func fields(names ...string) (list []foreign.Field) {
 	for i, name := range names {
-		list = append(list, driver.Field{Name: name, Value: []byte{0xff, byte(i)}})
+		list = append(list, foreign.Field{Name: name, Value: []byte{0xff, byte(i)}})
 	}
 	return list
 }
@@ -29,12 +29,12 @@ func TestPackIsReversible(t *testing.T) {
 		{[]string{long, long + "x"}, []string{long[:120], long[:120] + ".2", "weida-names"}},
 	} {
 		in := fields(c.names...)
-		h, err := driver.Pack(in)
+		h, err := foreign.Pack(in)
 		if err != nil || !slices.EqualFunc(h, c.keys, func(h wire.Header, key string) bool { return h.Key == key }) {
 			t.Errorf("%q: %q, %v", c.names, h, err)
 		}
-		same := func(a, b driver.Field) bool { return a.Name == b.Name && bytes.Equal(a.Value, b.Value) }
-		if out := driver.Unpack(h); !slices.EqualFunc(out, in, same) {
+		same := func(a, b foreign.Field) bool { return a.Name == b.Name && bytes.Equal(a.Value, b.Value) }
+		if out := foreign.Unpack(h); !slices.EqualFunc(out, in, same) {
 			t.Errorf("%q came back as %q", in, out)
 		}
 	}
@@ -42,12 +42,12 @@ func TestPackIsReversible(t *testing.T) {
 
 func TestPackRefusesWhatDoesNotFit(t *testing.T) {
 	t.Parallel()
-	for _, in := range [][]driver.Field{
+	for _, in := range [][]foreign.Field{
 		fields(slices.Repeat([]string{"a"}, wire.HeaderCountMax)...), // weida-names is one more
 		fields(slices.Repeat([]string{"a"}, 500)...),
 		{{Name: "a", Value: make([]byte, wire.LargeHeaderBytesMax)}},
 	} {
-		if _, err := driver.Pack(in); err == nil {
+		if _, err := foreign.Pack(in); err == nil {
 			t.Errorf("%d fields were packed", len(in))
 		}
 	}
@@ -55,7 +55,7 @@ func TestPackRefusesWhatDoesNotFit(t *testing.T) {
 
 func TestUnpackIgnoresNamesThatPackCannotHaveWritten(t *testing.T) {
 	t.Parallel()
-	out := driver.Unpack(wire.Headers{{Key: "a"}, {Key: "bc"}, {Key: driver.HeaderNames, Value: "a=Other&bc=B&%&c=%zz"}})
+	out := foreign.Unpack(wire.Headers{{Key: "a"}, {Key: "bc"}, {Key: foreign.HeaderNames, Value: "a=Other&bc=B&%&c=%zz"}})
 	if len(out) != 2 || out[0].Name != "a" || out[1].Name != "bc" {
 		t.Errorf("%q", out)
 	}
