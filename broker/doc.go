@@ -1,5 +1,7 @@
 // Package broker is for users who embed a node in a program. It configures the node's parts, and starts and stops them.
 //
+// [Embed] is the one call that most programs need. [Open] starts a node without a client.
+//
 // A [Node] is one process with one data directory and one key pair. It serves queues over QUIC to the clients whose
 // keys it trusts. Its parts are:
 //

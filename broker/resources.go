@@ -20,6 +20,10 @@ func (n *Node) MakeQueue(ctx context.Context, name string, spec control.QueueSpe
 // ApplyQueue creates or changes a queue, and returns when its spec is committed. A refusal is a *control.Error. Omitted
 // replicas are as in a manifest. The call is its own consent to whatever the spec destroys.
 func (n *Node) ApplyQueue(ctx context.Context, name string, spec control.QueueSpec) error {
+	return n.putQueue(ctx, control.Apply, name, spec)
+}
+
+func (n *Node) putQueue(ctx context.Context, verb control.Verb, name string, spec control.QueueSpec) error {
 	if spec.Replicas == 0 {
 		if err := n.ops.AwaitNodes(ctx); err != nil {
 			return err
@@ -27,7 +31,7 @@ func (n *Node) ApplyQueue(ctx context.Context, name string, spec control.QueueSp
 		n.ops.CatchUp(ctx) // without a leader the mutation fails too, and says why
 		n.ops.ReadState(func(s *control.State) { spec.Replicas, _ = s.DefaultReplicas(name, &spec) })
 	}
-	result, err := n.Mutate(ctx, control.Mutation{Verb: control.Apply, Kind: control.KindQueue, Name: name, Queue: &spec})
+	result, err := n.Mutate(ctx, control.Mutation{Verb: verb, Kind: control.KindQueue, Name: name, Queue: &spec})
 	if err == nil && result.Err != nil {
 		return result.Err
 	}

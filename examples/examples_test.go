@@ -23,7 +23,7 @@ import (
 const hangTimeout = 8 * time.Minute
 
 // programs has the Go examples, and the number of lines that each must stay under.
-var programs = map[string]int{"producer": 20, "worker": 20, "reader": 32}
+var programs = map[string]int{"producer": 20, "worker": 20, "reader": 32, "embed": 21}
 
 func must(t *testing.T, err error) {
 	t.Helper()
@@ -111,13 +111,28 @@ func runPrograms(t *testing.T, dir string) {
 	_, err := node.Client().Publish(t.Context(), "clicks", []byte("hello"))
 	must(t, err)
 	s.start("read 0: hello", "./reader")
+	s.env = []string{"WEIDA_ALLOW_VOLATILE_DATA=true"} // the directory may be in memory
+	for _, want := range []string{"stored:flushed at offset 0", "stored:flushed at offset 1"} {
+		if out := s.run("./embed"); !strings.Contains(out, want) {
+			t.Errorf("the program with its own node printed %q", out)
+		}
+	}
 }
 
 func TestProgramsRun(t *testing.T) {
 	tier.System(t)
 	t.Parallel()
 	dir := t.TempDir()
-	shell{t: t}.run("go", "build", "-buildvcs=false", "-o", dir, "./producer", "./worker", "./reader")
+	root, err := filepath.Abs("..")
+	must(t, err)
+	outside := shell{t: t, dir: t.TempDir(), env: []string{"GOPROXY=off"}} // a module of a user
+	for name := range programs {
+		must(t, os.CopyFS(filepath.Join(outside.dir, name), os.DirFS(name)))
+	}
+	must(t, os.WriteFile(filepath.Join(outside.dir, "go.sum"), []byte(read(t, "../go.sum")), 0o600))
+	outside.run("go", "mod", "init", "example.com/shop")
+	outside.run("go", "mod", "edit", "-require", "weida@v0.0.0", "-replace", "weida="+root)
+	outside.run("go", "build", "-mod=mod", "-buildvcs=false", "-o", dir, "./...")
 	runPrograms(t, dir)
 }
 

@@ -85,7 +85,7 @@ var layerTable = []layer{
 	{"internal/rabbitspec", "broker/control broker/wire internal/protocol/routing", "", system},
 	{"internal/rabbitspec/header", "", "", system},
 	{"broker/wire", "broker/wire", "github.com/quic-go/quic-go/quicvarint", system},
-	{"internal/protocol/foreign", "broker/wire", "", system},
+	{"internal/protocol/foreign", "broker/wire", "", "os log syscall"},
 	{"broker/connector/driver", drivers, "", "os log syscall"},
 	{"internal/protocol/retry", "broker/wire", "", system},
 	{"internal/protocol/copies", "broker/wire", "", system},
