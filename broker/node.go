@@ -217,7 +217,7 @@ func (n *Node) operationsConfig() operations.Config {
 		Clients: n.clients, Access: n.access, Latency: &n.latency, LogDropped: n.log.handler.Dropped,
 		IssuerKeys: n.issuers.Keys, IssuerCounters: n.issuers.Counters,
 		JoinSettings: n.JoinSettings, HTTPS: n.https.describe, Certificate: n.https.certificate, Limits: n.limits,
-		Quotas: n.quotas,
+		Quotas: n.quotas, HoldVersion: c.HoldVersion,
 	}
 }
 

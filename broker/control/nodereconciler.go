@@ -4,8 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-
-	"weida/internal/cluster/feature"
 )
 
 // NodeReconciler brings one node in line with the registry. It opens, changes and destroys the node's replicas, even
@@ -47,9 +45,6 @@ func (r *NodeReconciler) Applied(c Command, res Result) {
 		r.resource(c, res)
 	}
 	r.all = r.all || res.Client != nil // it may have set a connector
-	if c.Raise != nil {
-		r.restart(keySelf) // the node may now register its zone
-	}
 	if res.Node != nil || c.Found != nil {
 		r.restart(keySelf)
 		r.all = true
@@ -95,7 +90,7 @@ func (r *NodeReconciler) self(s *State) outcome {
 	if n != nil && c.Address == "" && r.o.AddressFor != nil {
 		c.Address = r.o.AddressFor(n.Spec.Address)
 	}
-	if n != nil && n.Status.Zone != r.o.Zone && s.ClusterVersion() >= feature.Placement {
+	if n != nil && n.Status.Zone != r.o.Zone {
 		c.Zone = &r.o.Zone
 	}
 	switch {

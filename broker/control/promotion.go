@@ -1,7 +1,5 @@
 package control
 
-import "weida/internal/cluster/feature"
-
 // A learner of the control group may die after the step Switching has begun, and before it has become a voter. It
 // cannot be given up like the learner of a queue, because its node would learn of that only through this very replica.
 // The change returns to Adding instead, where the control leader chooses the voters again.
@@ -19,7 +17,7 @@ type promotion struct {
 // Switching. Otherwise it returns nil.
 func (r *LeaderReconciler) resolvePromotion(s *State, g *Group) *Command {
 	c, p := &s.cluster, &r.promotion
-	if g.Changing || c.Step == Steady || s.ClusterVersion() < feature.AbandonedPromotions {
+	if g.Changing || c.Step == Steady {
 		return nil
 	}
 	if p.epoch != c.Epoch {

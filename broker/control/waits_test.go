@@ -161,20 +161,6 @@ func TestPromotionThatIsAbandonedTooLate(t *testing.T) {
 	f.wantControlVoters("n1 n2 n4 n5 n6")
 }
 
-func TestVersion8AbandonsNoPromotion(t *testing.T) {
-	f, target := promoting(t)
-	f.truth.clusterVersion = 8
-	for _, n := range f.nodes {
-		n.s.clusterVersion = 8
-	}
-	entries := len(f.log)
-	f.setUp(false, target)
-	f.pass(time.Minute)
-	f.check(!slices.ContainsFunc(f.log[entries:], func(c Command) bool { return c.Stuck != nil }), "Stuck was proposed")
-	res := f.append(Command{Stuck: &Stuck{Kind: KindCluster, Epoch: f.truth.cluster.Epoch}})
-	f.check(res.Err != nil, "Stuck has a new effect")
-}
-
 func TestRebalanceWaitsForAJoiningNode(t *testing.T) {
 	f := newFleet(t, 3, 1)
 	f.append(Command{Raise: &Raise{To: MaxClusterVersion}})

@@ -15,6 +15,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"weida/broker/control"
 	"weida/cmd/weida/internal/exit"
 	"weida/cmd/weida/internal/terminal"
 	"weida/internal/admin/adminclient"
@@ -280,6 +281,14 @@ func writeVersion(b *bytes.Buffer, v *status.ClusterVersion) {
 		fmt.Fprintf(b, " %s (%s)", h.Node, h.Why)
 	}
 	b.WriteByte('\n')
+	if v.Current < control.MinClusterVersion && v.Target > control.MinClusterVersion {
+		fmt.Fprintf(b, "! this build serves from version %d on; start a majority of the nodes with it, or see "+
+			"`weida quorum recover --help` if they are lost\n", control.MinClusterVersion)
+	}
+	if len(v.LateHolds) > 0 {
+		fmt.Fprintf(b, "! WEIDA_HOLD_VERSION on %s has no effect, because the version has risen; the previous release "+
+			"cannot open this cluster\n", strings.Join(v.LateHolds, ", "))
+	}
 }
 
 // noticesShown is the number of notices shown without --all. Notices that make the cluster unhealthy are always shown.

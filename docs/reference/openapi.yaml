@@ -6117,6 +6117,10 @@ components:
           type: array
           items:
             $ref: "#/components/schemas/VersionHold"
+        lateHolds:
+          type: array
+          items:
+            type: string
       required:
       - current
       - target
@@ -7311,6 +7315,9 @@ components:
           - $ref: "#/components/schemas/KafkaListener"
           - type: "null"
         maxClusterVersion:
+          type: integer
+          format: uint32
+        holdVersion:
           type: integer
           format: uint32
         diverged:

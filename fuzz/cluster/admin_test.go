@@ -173,20 +173,6 @@ func (r *rig) awaitLive(queue, what string, so func(status.Live) bool) (live sta
 	return live
 }
 
-// awaitVersion waits until every running node has adopted a cluster version.
-func (r *rig) awaitVersion(version uint32) {
-	r.t.Helper()
-	for _, x := range r.Running() {
-		r.within(hang, fmt.Sprintf("%s is at cluster version %d", x.Name, version), func() error {
-			s, err := x.API.Cluster(r.ctx)
-			if err == nil && s.ClusterVersion.Current < version {
-				err = fmt.Errorf("it is at %d", s.ClusterVersion.Current)
-			}
-			return err
-		})
-	}
-}
-
 // voters waits until the control group has so many.
 func (r *rig) voters(n int) {
 	r.t.Helper()

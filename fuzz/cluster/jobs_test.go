@@ -82,7 +82,6 @@ func (r *rig) newJobQueue(name string, ackTimeout time.Duration) *jobQueue {
 	q.spec = control.QueueSpec{Replicas: 3, Delivery: control.DeliveryPolicy{
 		MaxAttempts: 1, DeadLetterQueue: deadJobs, AckTimeout: control.Duration(ackTimeout),
 	}}
-	r.awaitVersion(control.DeliveryVersion)
 	r.apply(deadJobs, control.QueueSpec{Replicas: 3})
 	r.apply(name, q.spec)
 	return q

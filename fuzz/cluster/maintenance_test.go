@@ -76,7 +76,6 @@ func newMaintenanceWith(t *testing.T, nodes int, o testbed.Options) *maintenance
 	t.Cleanup(m.publishers.Wait)
 	t.Cleanup(m.working.Wait)
 	m.http.set(r.nodes)
-	r.awaitVersion(control.MaintenanceVersion)
 	return m
 }
 

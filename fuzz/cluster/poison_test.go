@@ -125,7 +125,6 @@ type poisonRun struct {
 func newPoisonRun(r *rig, name string, good int, source, dead control.QueueSpec) *poisonRun {
 	r.t.Helper()
 	p := &poisonRun{rig: r, source: name, dead: name + "-dead", good: good}
-	r.awaitVersion(control.DeliveryVersion)
 	dead.Limits.Messages = 1
 	source.Delivery = control.DeliveryPolicy{MaxAttempts: poisonAttempts, DeadLetterQueue: p.dead}
 	r.apply(p.dead, dead)

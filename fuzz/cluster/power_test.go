@@ -179,7 +179,6 @@ var cutSizes = []int{100, 10_000}
 // third zstd, and the last either or none.
 func newCuts(r *rig, rng *rand.Rand, spec control.QueueSpec, want wire.Want, names [4]string) *cuts {
 	r.t.Helper()
-	r.awaitVersion(control.MaintenanceVersion)
 	codecs := []control.Compression{"", control.CompressionS2, control.CompressionZstd}
 	return newCutsOf(r, rng, spec, want, cutSizes, names[:], append(codecs, codecs[rng.IntN(len(codecs))])...)
 }

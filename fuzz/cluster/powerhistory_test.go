@@ -14,7 +14,6 @@ import (
 	"weida/broker/control"
 	"weida/fuzz/internal/mutant"
 	"weida/fuzz/internal/readers"
-	"weida/internal/cluster/feature"
 	"weida/internal/testbed"
 	"weida/internal/testbed/tier"
 )
@@ -23,7 +22,6 @@ import (
 // until a cut of each history has overtaken a reader. It returns the first violation.
 func (r *rig) cutUnderReaders(rng *rand.Rand, cuts int, specs ...control.QueueSpec) error {
 	r.t.Helper()
-	r.awaitVersion(feature.History)
 	violated, violate := context.WithCancelCause(context.Background())
 	defer violate(nil)
 	var loads []*readers.Load

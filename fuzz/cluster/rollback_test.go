@@ -15,7 +15,6 @@ import (
 	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/internal/admin/status"
-	"weida/internal/cluster/feature"
 	"weida/internal/testbed/tier"
 )
 
@@ -72,7 +71,6 @@ func TestTermWithTwoLeaders(t *testing.T) {
 		t.Run(fmt.Sprintf("%+v", v), func(t *testing.T) {
 			r := newRig(t, 5)
 			alone, restored, behind := r.nodes[2], r.nodes[3], r.nodes[4]
-			r.awaitVersion(feature.ComparedReplicas)
 			r.voters(5)
 			place := func(leader *node) {
 				r.apply("q", control.QueueSpec{Replicas: 3, Placement: control.PlacementSpec{
@@ -125,7 +123,6 @@ func TestDirectoryPutBackUnderLoad(t *testing.T) {
 	t.Parallel()
 	rng := seeded(t)
 	r := newRig(t, 3)
-	r.awaitVersion(feature.ComparedReplicas)
 	r.voters(3)
 	queues := []*recorder{r.create("a"), r.create("b"), r.create("c")}
 	finish := r.inUse(wire.Stored(wire.Flushed), 100, 5*time.Millisecond, queues...)
@@ -169,7 +166,6 @@ func TestNodeWithAnotherRegistryLeaves(t *testing.T) {
 	tier.System(t)
 	t.Parallel()
 	r := newRig(t, 3)
-	r.awaitVersion(feature.ComparedReplicas)
 	r.voters(3)
 	r.healthy(hang)
 	restored, behind, alone := r.nodes[0], r.nodes[1], r.nodes[2]
@@ -215,7 +211,6 @@ func TestOlderCopyLeavesNoMajority(t *testing.T) {
 	tier.System(t)
 	t.Parallel()
 	r := newRig(t, 3)
-	r.awaitVersion(feature.ComparedReplicas)
 	r.apply("q", control.QueueSpec{Replicas: 3})
 	r.voters(3)
 	r.confirm(3, 5)
@@ -257,7 +252,6 @@ func TestOnlyWholeNodeCanBeKept(t *testing.T) {
 	tier.System(t)
 	t.Parallel()
 	r := newRig(t, 3)
-	r.awaitVersion(feature.ComparedReplicas)
 	r.apply("q", control.QueueSpec{Replicas: 3})
 	r.voters(3)
 	r.confirm(3, 5)

@@ -14,42 +14,30 @@ import (
 	"weida/internal/testbed/tier"
 )
 
-// TestClientsAcrossVersions runs each release's clients against today's nodes, and today's against the release's nodes:
-// the command line, HTTP requests, and the programs in testdata, built against either module.
+// TestClientsAcrossVersions runs the latest release's clients against today's nodes, and today's against its nodes: the
+// command line, HTTP requests, and the programs in testdata, built against either module.
 func TestClientsAcrossVersions(t *testing.T) {
 	tier.System(t)
 	t.Parallel()
-	forRunningReleases(t, 1, func(t *testing.T, r *release) {
-		released, current := r.binary(t), currentBinary(t)
-		programs := buildPrograms(t, r)
-		t.Run("current nodes", func(t *testing.T) {
-			t.Parallel()
-			c := startCluster(t, current, r)
-			c.awaitVersion(int(control.MaxClusterVersion), c.nodes...)
-			checkClients(c, r, released, programs)
-			checkHeadersAreHidden(c, released)
-			checkCompressionIsHidden(c, released, current)
-			checkKeysAreHidden(c, released, current)
-			if r.has(deliveryVersion) {
-				checkPriorityHeader(c, released, released, 3, 2, 0, 1)
-			} else {
-				checkPriorityHeader(c, current, released, 3, 2, 0, 1)
-			}
-		})
-		t.Run("released nodes", func(t *testing.T) {
-			t.Parallel()
-			c := startCluster(t, released, r)
-			checkClients(c, r, current, programs)
-			if r.has(routingVersion) {
-				checkKeysAreHidden(c, released, current)
-				checkPriorityHeader(c, current, current, 3, 2, 0, 1)
-				return
-			}
-			checkKeysAreRefused(c, current)
-			if r.has(deliveryVersion) {
-				checkPriorityHeader(c, current, current, 0, 1, 2, 3)
-			}
-		})
+	r := latestRelease()
+	released, current := r.binary(t), currentBinary(t)
+	programs := buildPrograms(t, r)
+	t.Run("current nodes", func(t *testing.T) {
+		t.Parallel()
+		c := startCluster(t, current, r)
+		c.awaitVersion(int(control.MaxClusterVersion), c.nodes...)
+		checkClients(c, r, released, programs)
+		checkHeadersAreHidden(c, released)
+		checkCompressionIsHidden(c, released, current)
+		checkKeysAreHidden(c, released, current)
+		checkPriorityHeader(c, released)
+	})
+	t.Run("released nodes", func(t *testing.T) {
+		t.Parallel()
+		c := startCluster(t, released, r)
+		checkClients(c, r, current, programs)
+		checkKeysAreHidden(c, released, current)
+		checkPriorityHeader(c, current)
 	})
 }
 

@@ -63,6 +63,7 @@ type cluster struct {
 	nodes   []*node // the seeds
 	removed []*node // by joinAndRemove
 	admin   *endpoint.Identity
+	hold    bool // nodes that start get the variable that holds the cluster version
 }
 
 func loadKey(t *testing.T, dir, name string) *endpoint.Identity {
@@ -196,6 +197,9 @@ func (c *cluster) launch(bin string, n *node) {
 	cmd, exited := exec.Command(bin, "serve", "--config", n.name+".yaml"), make(chan struct{})
 	cmd.Dir, cmd.Stdout, cmd.Stderr = c.dir, log, log
 	cmd.Env = append(cmd.Environ(), mount.AllowVariable+"=true")
+	if c.hold {
+		cmd.Env = append(cmd.Env, fmt.Sprint("WEIDA_HOLD_VERSION=", latestRelease().clusterVersion))
+	}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	must(c.t, cmd.Start())
 	n.cmd, n.exited = cmd, exited
@@ -301,9 +305,8 @@ func (c *cluster) awaitHealthy() {
 	}
 }
 
-// joinAndRemove lets a fourth node join and removes it again. The control group's leader takes a snapshot and sends it
-// to that node.
-func (c *cluster) joinAndRemove(bin string) *node {
+// join adds a fourth node, and waits until it is a member.
+func (c *cluster) join(bin string) *node {
 	c.t.Helper()
 	c.run(bin, "key", "new", "n4/node")
 	ports, err := endpoint.FreePorts(1)
@@ -321,6 +324,14 @@ func (c *cluster) joinAndRemove(bin string) *node {
 		}
 		return err
 	})
+	return n
+}
+
+// joinAndRemove lets a fourth node join and removes it again. The control group's leader takes a snapshot and sends it
+// to that node.
+func (c *cluster) joinAndRemove(bin string) *node {
+	c.t.Helper()
+	n := c.join(bin)
 	c.awaitHealthy()
 	c.run(bin, "node", "drain", n.name, "--wait")
 	c.run(bin, "node", "remove", n.name)

@@ -3,7 +3,6 @@ package compat
 import (
 	"bytes"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -29,38 +28,6 @@ func (c *cluster) awaitLive(queue, what string, so func(status.Live) bool) {
 		}
 		return err
 	})
-}
-
-// expectRefusals uses each feature of deliveryVersion and later in a cluster below it, on a queue that the given node
-// leads. Each use must fail with a message that points to the upgrade, and leave nothing behind.
-func (c *cluster) expectRefusals(queue string, leader *node) {
-	t, current := c.t, currentBinary(c.t)
-	t.Helper()
-	c.run(current, "create", "queue", queue, "--replicas", "3", "--wait")
-	c.lead(leader, queue)
-	for _, command := range []string{
-		"pub Q hello --header k=v", "pub Q hello --delay 1s", "pub Q hello --ttl 1h",
-		"create queue Q-policy --max-attempts 3", "redrive Q", "delete producers Q --idle 1s",
-		"create queue Q-policy --replicas 3 --durability written",
-	} {
-		r := c.try(current, strings.Fields(strings.ReplaceAll(command, "Q", queue))...)
-		if r.status != exitRefused || !strings.Contains(r.stderr, "cluster version") {
-			t.Errorf("%s, while %s leads, ends with %+v", command, leader.name, r)
-		}
-	}
-	conn := c.dial()
-	defer conn.Close()
-	var refusal *wire.Error
-	for _, err := range conn.Receive(bounded(t), queue, client.ReceiveOptions{}) {
-		errors.As(err, &refusal)
-	}
-	if refusal == nil || refusal.Code != wire.NeedsUpgrade {
-		t.Errorf("a lease from %s is refused with %v", leader.name, refusal)
-	}
-	c.awaitLive(queue, "is empty", func(l status.Live) bool { return l.In == 0 })
-	if answer, err := c.nodes[0].get("/v1/queues/" + queue + "-policy"); err == nil {
-		t.Errorf("the queue with a policy exists: %s", answer)
-	}
 }
 
 // checkDeadLetter gives a queue a policy, with the command line cli. Its message with a header must then expire, and

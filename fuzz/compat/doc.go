@@ -25,7 +25,7 @@
 // testdata/COMMIT/program is written by hand. It is a user's program for that release, with its output.
 //
 // System tests also run the latest release's nodes and clients beside today's. They build it from git, and keep it in
-// weida-compat/COMMIT in the user's cache directory. The long tier has the clients of every release, and more load.
+// weida-compat/COMMIT in the user's cache directory. The long tier builds every release, and has more load.
 //
 // This command writes the generated files that are missing, such as all those of a release that was just listed. It
 // reads only the release, so it cannot hide a break in today's code:

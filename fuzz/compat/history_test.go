@@ -6,7 +6,6 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"strings"
 	"sync"
 	"time"
 
@@ -23,13 +22,6 @@ func (c *cluster) historyManifest() string {
 	const manifest = "{kind: Queue, metadata: {name: %s}, spec: {replicas: 3, history: {bytes: %d}}}"
 	must(c.t, os.WriteFile(file, fmt.Appendf(nil, manifest, keptQueue, readers.HistoryBytes), 0o600))
 	return file
-}
-
-func (c *cluster) expectNoHistory(current string) {
-	if r := c.try(current, "apply", "-f", c.historyManifest()); r.status == 0 ||
-		!strings.Contains(r.stderr, "cluster version") {
-		c.t.Errorf("setting history beside released nodes ends with %+v", r)
-	}
 }
 
 // checkHistory gives keptQueue a history, and reads it under each of the leaders.

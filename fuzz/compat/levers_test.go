@@ -3,7 +3,6 @@ package compat
 import (
 	"os"
 	"path/filepath"
-	"strings"
 )
 
 // A release creates these queues, and stores the messages on which an operator acts after the upgrade.
@@ -18,7 +17,7 @@ func (c *cluster) prepareIncident(released string) {
 	}
 }
 
-// operatorCommands returns commands that need cluster version 9.
+// operatorCommands returns commands that act on those queues.
 func (c *cluster) operatorCommands() [][]string {
 	file := filepath.Join(c.t.TempDir(), "defaults.yaml")
 	const manifest = "{kind: QueueDefaults, metadata: {name: d}, spec: {match: parked, queue: {limits: {messages: 9}}}}"
@@ -29,14 +28,6 @@ func (c *cluster) operatorCommands() [][]string {
 		{"remove", incidentQueue, "--offset=0", "--yes"},
 		{"move", incidentQueue, "--contains=poison", "--to", parkedQueue, "--yes"},
 		{"resume", incidentQueue},
-	}
-}
-
-func (c *cluster) expectNoLevers(current string) {
-	for _, command := range append(c.operatorCommands(), []string{"close", "consumer", incidentQueue, "w", "--yes"}) {
-		if r := c.try(current, command...); r.status == 0 || !strings.Contains(r.stderr, "cluster version 9") {
-			c.t.Errorf("%v beside released nodes ends with %+v", command, r)
-		}
 	}
 }
 

@@ -15,9 +15,8 @@ import (
 func TestPackagesOnRelease(t *testing.T) {
 	tier.System(t)
 	t.Parallel()
-	forRunningReleases(t, writtenVersion, func(t *testing.T, r *release) {
-		usePackages(startCluster(t, r.binary(t), r), r, driver.Dir(t))
-	})
+	r := latestRelease()
+	usePackages(startCluster(t, r.binary(t), r), driver.Dir(t))
 }
 
 // The released packages work with today's nodes.
@@ -30,18 +29,15 @@ func TestReleasedPackages(t *testing.T) {
 		must(t, os.Symlink(filepath.Join(driver.Dir(t), "js", "node_modules"), filepath.Join(dir, "js", "node_modules")))
 		c := startCluster(t, currentBinary(t), r)
 		c.awaitVersion(int(control.MaxClusterVersion), c.nodes...)
-		usePackages(c, r, dir)
+		usePackages(c, dir)
 	})
 }
 
-// usePackages uses the features of release r through each form of the packages in dir.
-func usePackages(c *cluster, r *release, dir string) {
-	t, bin := c.t, r.binary(c.t)
-	add := []string{"client", "add", "shop", "--publish", "*", "--consume", "*"}
-	if r.has(routingVersion) {
-		add = append(add, "--publish-exchange", "*")
-		c.run(bin, "create", "exchange", "events", "--wait")
-	}
+// usePackages uses each form of the packages in dir.
+func usePackages(c *cluster, dir string) {
+	t, bin := c.t, latestRelease().binary(c.t)
+	add := []string{"client", "add", "shop", "--publish", "*", "--consume", "*", "--publish-exchange", "*"}
+	c.run(bin, "create", "exchange", "events", "--wait")
 	c.run(bin, add...)
 	login := driver.Options{
 		Token: strings.TrimSpace(c.run(bin, "client", "token", "add", "shop")), CAFile: filepath.Join(c.dir, "ca.pem"),
@@ -57,13 +53,9 @@ func usePackages(c *cluster, r *release, dir string) {
 		c.awaitPreferredLeaders(queue)
 		client, result := driver.StartIn(t, dir, form).OpenURLs(urls, login)
 		must(t, result.Err())
-		checkStoppedWorker(t, client, queue, r)
-		if r.has(routingVersion) {
-			c.run(bin, "bind", "events", queue, "--key", queue)
-			checkRoutedJob(t, client, queue)
-		} else if got := client.Publish(queue, driver.Message{Text: "x", Key: "k"}, driver.Options{}); got.Code != "E1020" {
-			t.Errorf("%s: a publish with a key has %+v", queue, got)
-		}
+		checkStoppedWorker(t, client, queue)
+		c.run(bin, "bind", "events", queue, "--key", queue)
+		checkRoutedJob(t, client, queue)
 	}
 }
 
@@ -100,18 +92,14 @@ func checkRoutedJob(t *testing.T, c *driver.Client, queue string) {
 	must(t, (<-w.Result).Err())
 }
 
-func checkStoppedWorker(t *testing.T, c *driver.Client, queue string, of *release) {
+func checkStoppedWorker(t *testing.T, c *driver.Client, queue string) {
 	const size = 2 << 20
 	list := []driver.Message{{Bytes: make([]byte, size)}, {Text: "not begun"}}
 	r := c.PublishBatch(queue, list, driver.Options{})
-	if r.Err() != nil || (r.Results[1].Key != "") != of.has(routingVersion) {
+	if r.Err() != nil || r.Results[1].Key == "" {
 		t.Fatalf("%s: %+v", queue, r)
 	}
-	// Each worker is stopped during its first job. The first one withdraws the second message, or releases it.
-	attempts := []uint64{1, 2}
-	if of.has(routingVersion) {
-		attempts[1] = 1
-	}
+	// Each worker is stopped during its first job. The first one withdraws the second message.
 	for i, want := range []int{size, len(list[1].Text)} {
 		jobs, stopped := make(chan driver.Job, len(list)), make(chan struct{})
 		w := c.Work(queue, driver.Options{Batch: 2}, func(j driver.Job) driver.Verdict {
@@ -121,7 +109,7 @@ func checkStoppedWorker(t *testing.T, c *driver.Client, queue string, of *releas
 		})
 		select {
 		case j := <-jobs:
-			if len(j.Body) != want || j.Attempt != attempts[i] {
+			if len(j.Body) != want || j.Attempt != 1 {
 				t.Errorf("%s: job %d has %d bytes in attempt %d", queue, i, len(j.Body), j.Attempt)
 			}
 		case r := <-w.Result:

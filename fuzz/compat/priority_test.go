@@ -8,14 +8,15 @@ import (
 	"weida/broker/wire"
 )
 
-// checkPriorityHeader has one command line publish with the header of priorities, and another consume. Nodes deliver
-// by priority from routingVersion on, and before it by offset. No publish fails, whatever the header's value.
-func checkPriorityHeader(c *cluster, publisher, consumer string, want ...int) {
-	c.run(publisher, "create", "queue", "prioritized", "--replicas", "3", "--wait")
+// checkPriorityHeader publishes with the header of priorities, and consumes by priority. No publish fails, whatever the
+// header's value.
+func checkPriorityHeader(c *cluster, cli string) {
+	want := []int{3, 2, 0, 1}
+	c.run(cli, "create", "queue", "prioritized", "--replicas", "3", "--wait")
 	for _, value := range []string{"0", "urgent", "3", "31"} {
-		c.run(publisher, "pub", "prioritized", "job", "--header", wire.HeaderPriority+"="+value)
+		c.run(cli, "pub", "prioritized", "job", "--header", wire.HeaderPriority+"="+value)
 	}
-	lines := json.NewDecoder(strings.NewReader(c.run(consumer, "sub", "prioritized", "--count", "4", "-o", "json")))
+	lines := json.NewDecoder(strings.NewReader(c.run(cli, "sub", "prioritized", "--count", "4", "-o", "json")))
 	var offsets []int
 	for range want {
 		var got struct{ Offset int }

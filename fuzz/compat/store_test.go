@@ -14,6 +14,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"weida/broker/client"
+	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/internal/admin/status"
 	"weida/internal/testbed/tier"
@@ -68,7 +69,11 @@ func TestReleasedStoreOpens(t *testing.T) {
 		for _, name := range []string{"single-stopped", "single-killed", "cluster-stopped", "cluster-killed"} {
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()
-				checkStore(openFixture[contents](t, r.file(storesFile), name))
+				c, want := openFixture[contents](t, r.file(storesFile), name)
+				if name == "cluster-killed" {
+					checkWithDeadMember(c, want)
+				}
+				checkStore(c, want)
 			})
 		}
 	})
@@ -77,8 +82,9 @@ func TestReleasedStoreOpens(t *testing.T) {
 func checkStore(c *cluster, want *contents) {
 	t, bin := c.t, currentBinary(c.t)
 	open := func() *client.Client {
-		c.start(bin, c.nodes...)
+		c.start(bin, slices.DeleteFunc(slices.Clone(c.nodes), (*node).running)...)
 		c.awaitHealthy()
+		c.awaitVersion(int(control.MaxClusterVersion), c.nodes...)
 		c.awaitPreferredLeaders(slices.Collect(maps.Keys(want.Queues))...)
 		checkContents(c, want)
 		return c.dial()

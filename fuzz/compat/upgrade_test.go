@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -26,117 +25,50 @@ func TestRollingUpgrade(t *testing.T) {
 	if !tier.IsLong() { // the load of the long tier takes all processors
 		t.Parallel()
 	}
-	rollingUpgrade(t, latestRelease())
-}
-
-func rollingUpgrade(t *testing.T, r *release) {
+	r := latestRelease()
 	released, current := r.binary(t), currentBinary(t)
 	c := startCluster(t, released, r)
 	n1, n2, n3 := c.nodes[0], c.nodes[1], c.nodes[2]
-
-	l := newLoad(c)
-	orders, backlog := l.addQueue(released, "orders", "--replicas=3"), l.addQueue(released, "backlog", "--replicas=3")
-	l.publish(orders, "scanner", wire.Replicated(2, wire.Flushed))
-	l.publishLines(orders, released)
-	l.consume(orders)
-	l.consume(l.addQueue(released, "solo"))
-	l.consumeLines(l.addQueue(released, "read-by-released", "--replicas=3"), released)
+	l, backlog, busy := startReleasedLoad(c, released)
 	c.run(released, "create", "queue", keptQueue, "--replicas=3")
 	c.prepareIncident(released)
-	busy := []string{"orders", "read-by-released"}
-	if r.has(writtenVersion) {
-		busy = append(busy, l.addFeatures(released)...)
-	}
-	if r.has(routingVersion) {
-		busy = append(busy, l.addAMQP()...)
-	}
-	if r.has(groupsVersion) {
-		busy = append(busy, l.addGroups(released)...)
-	}
-	if r.has(historyVersion) {
-		fillHistory(c, released, "before")
-		busy = append(busy, l.addStream(released))
-	}
-	if r.has(teamsVersion) {
-		fillTeam(c, released, "before")
-	}
-	l.awaitProgress("before the upgrade")
 
-	c.stop(n1)
-	c.startUpgraded(r, n1)
+	c.replace(current, n1)
 	c.lead(n1, append(busy, "control", "backlog")...)
 	l.consume(l.addQueue(released, "made-by-current", "--replicas=3"))
 	l.awaitProgress("while an upgraded node leads")
 	if n4 := c.joinAndRemove(released); c.snapshotIndexes(released, n4)[controlGroup] <= foundingIndex {
 		t.Error("n4 got no snapshot of the control group")
 	}
-	catchUpBySnapshot(l, r, n1, n3)
+	catchUpBySnapshot(l, released, n1, n3)
 	c.expectVersion(r.clusterVersion, n1)
-	if r.has(historyVersion) {
-		fillHistory(c, current, "mixed")
-	} else {
-		c.expectNoHistory(current)
-		c.expectNoLevers(current)
-	}
-	if !r.has(routingVersion) {
-		added := c.try(current, "client", "add", "eve", "--role", "viewer")
-		if added.status != exitRefused || !strings.Contains(added.stderr, "cluster version") {
-			t.Errorf("adding a viewer beside released nodes ends with %+v", added)
-		}
-	}
-	if r.has(deliveryVersion) {
-		c.checkDeadLetter(released, "led-by-current", n1, n2)
-	} else {
-		c.expectRefusals("led-by-current", n1)
-	}
+	fillHistory(c, current, "mixed")
+	c.checkDeadLetter(released, "led-by-current", n1, n2)
 
 	c.lead(n2, append(busy, "control")...)
 	l.consume(l.addQueue(current, "made-by-released", "--replicas=3"))
 	l.awaitProgress("while a released node leads")
-	if r.has(deliveryVersion) {
-		c.checkDeadLetter(current, "led-by-released", n2, n1)
-	} else {
-		c.expectRefusals("led-by-released", n2)
-	}
+	c.checkDeadLetter(current, "led-by-released", n2, n1)
 	c.kill(n2)
-	c.startUpgraded(r, n2)
+	c.start(current, n2)
 	c.lead(n2, "control")
 	c.lead(n3, busy...)
 	l.awaitProgress("with one released node")
 	c.expectVersion(r.clusterVersion, n1, n2)
-
-	// Until the version rises, a node can go back to the released binary.
-	c.stop(n1)
-	c.startDowngraded(r, n1)
-	c.lead(n1, "backlog")
-	l.awaitProgress("after a node went back")
-	c.stop(n1)
-	c.startUpgraded(r, n1)
-	c.lead(n1, "control")
 	c.awaitHealthy()
 
 	// A node that is down holds the version back. The new queue would commit after a raise that the stop had caused.
 	c.stop(n3)
 	c.run(current, "create", "queue", "made-while-down")
 	c.expectVersion(r.clusterVersion, n1, n2)
-	c.startUpgraded(r, n3)
+	c.start(current, n3)
 	c.awaitVersion(int(control.MaxClusterVersion), c.nodes...)
 	l.consume(l.addQueue(released, "made-after", "--replicas=3"))
-	if !r.has(deliveryVersion) {
-		c.checkDeadLetter(current, "led-by-released", n2, n3) // the queue is from before the rise
-	}
-	if !r.has(writtenVersion) {
-		l.addWritten(current)
-	}
 	l.checkHistory(current, n1, n2)
 	c.checkLevers(current, released)
-	if r.has(historyVersion) {
-		checkFilledHistory(c, current, "before")
-		checkFilledHistory(c, released, "mixed")
-	}
-	if r.has(teamsVersion) {
-		checkFilledTeam(c, current, "before")
-	}
+	checkFilledHistory(c, current, "before")
+	checkFilledHistory(c, released, "mixed")
+	checkFilledTeam(c, current, "before")
 	c.lead(n3, "backlog")
 	l.awaitProgress("after the upgrade")
 
@@ -147,21 +79,31 @@ func rollingUpgrade(t *testing.T, r *release) {
 	c.verifyStores(current)
 }
 
-// startUpgraded starts a node of release r with the current binary. A search needs adminMessages, which the node file
-// of a release before writtenVersion cannot have.
-func (c *cluster) startUpgraded(r *release, n *node) {
-	if !r.has(writtenVersion) {
-		c.writeNodeFile(n, "adminMessages: true\n")
-	}
-	c.start(currentBinary(c.t), n)
+// startReleasedLoad uses the features of the latest release. Nobody consumes backlog yet. busy names the replicated
+// queues that have both publishers and consumers.
+func startReleasedLoad(c *cluster, released string) (l *load, backlog *ledger, busy []string) {
+	l = newLoad(c)
+	orders := l.addQueue(released, "orders", "--replicas=3")
+	backlog = l.addQueue(released, "backlog", "--replicas=3")
+	l.publish(orders, "scanner", wire.Replicated(2, wire.Flushed))
+	l.publishLines(orders, released)
+	l.consume(orders)
+	l.consume(l.addQueue(released, "solo"))
+	l.consumeLines(l.addQueue(released, "read-by-released", "--replicas=3"), released)
+	busy = slices.Concat([]string{"orders", "read-by-released"}, l.addFeatures(released), l.addAMQP(),
+		l.addGroups(released))
+	fillHistory(c, released, "before")
+	busy = append(busy, l.addStream(released))
+	fillTeam(c, released, "before")
+	l.awaitProgress("before the upgrade")
+	return l, backlog, slices.Clip(busy)
 }
 
-// startDowngraded undoes startUpgraded.
-func (c *cluster) startDowngraded(r *release, n *node) {
-	if !r.has(writtenVersion) {
-		c.writeNodeFile(n, "")
-	}
-	c.start(r.binary(c.t), n)
+// replace stops a node, and starts it with another binary.
+func (c *cluster) replace(bin string, n *node) {
+	c.t.Helper()
+	c.stop(n)
+	c.start(bin, n)
 }
 
 // addQueue creates a queue with the command line cli, and starts a publisher.
@@ -197,13 +139,10 @@ func (l *load) addFeatures(cli string) []string {
 
 // catchUpBySnapshot stops a released node until the others have dropped entries that it needs. The node then gets a
 // snapshot from an upgraded leader, leads the queue, and must serve what the snapshot holds.
-func catchUpBySnapshot(l *load, r *release, leader, lagging *node) {
-	c, t, released := l.c, l.c.t, r.binary(l.c.t)
-	create, producer := []string{"create", "queue", "lagging", "--replicas", "3", "--wait"}, "till"
-	if r.has(deliveryVersion) {
-		create, producer = append(create, policyFlags...), tracedProducer
-	}
-	c.run(released, create...)
+func catchUpBySnapshot(l *load, released string, leader, lagging *node) {
+	const producer = tracedProducer
+	c, t := l.c, l.c.t
+	c.run(released, append([]string{"create", "queue", "lagging", "--replicas", "3", "--wait"}, policyFlags...)...)
 	c.lead(leader, "lagging")
 	before, err := lagging.group("lagging")
 	must(t, err)

@@ -43,7 +43,7 @@ func TestRollingUpgradeUnderLimits(t *testing.T) {
 	l.awaitProgress("before the upgrade")
 	for _, n := range c.nodes {
 		c.stop(n)
-		c.startUpgraded(r, n)
+		c.start(currentBinary(t), n)
 		l.awaitProgress("after the upgrade of " + n.name)
 	}
 	c.awaitVersion(int(control.MaxClusterVersion), c.nodes...)

@@ -9,7 +9,6 @@ import (
 	"weida/broker/wire"
 	"weida/fuzz/internal/history"
 	"weida/fuzz/internal/load"
-	"weida/internal/admin/adminclient"
 	"weida/internal/testbed"
 )
 
@@ -19,28 +18,6 @@ var codecs = map[int]control.Compression{
 	1: control.CompressionS2, 3: control.CompressionS2, 7: control.CompressionS2, 9: control.CompressionS2,
 	12: control.CompressionS2,
 	2:  control.CompressionZstd, 4: control.CompressionZstd, 11: control.CompressionZstd, 18: control.CompressionZstd,
-}
-
-// awaitNewestVersion reports whether the run has compressed queues, idempotency keys and exchanges, and waits until the
-// cluster allows them. A release in --bin has none. Nor has a --target cluster, whose disks cannot show compression.
-func (g *operator) awaitNewestVersion(ctx context.Context) (supported bool, err error) {
-	if g.r.o.target != "" {
-		return false, nil
-	}
-	err = testbed.Poll(ctx, 100*time.Millisecond, func() error {
-		return g.ask(ctx, func(ctx context.Context, api *adminclient.Client) error {
-			s, err := api.Cluster(ctx)
-			if err != nil {
-				return err
-			}
-			v := s.ClusterVersion
-			if supported = v.Target >= control.MaintenanceVersion; supported && v.Current < control.MaintenanceVersion {
-				return fmt.Errorf("the cluster stays at version %d: %v", v.Current, v.HeldBackBy)
-			}
-			return nil
-		})
-	})
-	return supported, err
 }
 
 // sampler is the producer id of leaveSamples.

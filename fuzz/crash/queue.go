@@ -47,8 +47,8 @@ type slot struct {
 
 // slots returns the queue names of a run. Of every ten, one has a single replica, one is moved, and two are recreated.
 // Three are written, and one of those changes its durability. Every second moved or single-replica one is written too.
-// With newest, some are compressed, some are bound to an exchange, and two of every three have idempotency keys.
-func slots(o options, newest bool) (list []*slot) {
+// With varied, some are compressed, some are bound to an exchange, and two of every three have idempotency keys.
+func slots(o options, varied bool) (list []*slot) {
 	name := "q%03d"
 	if o.target != "" {
 		name = prefix + name
@@ -71,7 +71,7 @@ func slots(o options, newest bool) (list []*slot) {
 		if s.written && i%10 == 8 {
 			s.plan = switched
 		}
-		if newest {
+		if varied {
 			s.codec, s.keyed, s.bound = codecs[i%20], i%3 != 2, isBound(i)
 			s.Compressible = s.codec != ""
 		}

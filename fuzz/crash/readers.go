@@ -9,8 +9,6 @@ import (
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/fuzz/internal/readers"
-	"weida/internal/admin/adminclient"
-	"weida/internal/cluster/feature"
 	"weida/internal/testbed"
 )
 
@@ -23,19 +21,8 @@ type readerLoad struct {
 
 func historyQueue(i int) string { return fmt.Sprint("history-", i) }
 
-// createReaders returns nil if the nodes are too old for history.
+// createReaders creates the queues with a history.
 func (g *operator) createReaders(ctx context.Context) (l *readerLoad, err error) {
-	var version uint32
-	err = g.askWithRetry(ctx, func(ctx context.Context, api *adminclient.Client) error {
-		s, err := api.Cluster(ctx)
-		if err == nil {
-			version = s.ClusterVersion.Target
-		}
-		return err
-	})
-	if err != nil || version < feature.History {
-		return nil, err
-	}
 	specs := []control.QueueSpec{{Stream: true}, {Delivery: control.DeliveryPolicy{MaxLength: 5}}}
 	if g.r.o.withWritten() {
 		specs = append(specs, control.QueueSpec{Stream: true, Durability: control.Written})

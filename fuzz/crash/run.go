@@ -197,20 +197,18 @@ func (r *run) load(ctx context.Context, plan []fault) error {
 	g := r.newOperator(1001)
 	making, cancel := context.WithTimeout(ctx, 2*time.Minute)
 	defer cancel()
-	newest, err := g.awaitNewestVersion(making)
-	if err != nil {
-		return err
-	}
-	r.slots = slots(r.o, newest)
+	// The disks of a --target cluster cannot show compression, so it gets only plain queues.
+	own := r.o.target == ""
+	r.slots = slots(r.o, own)
 	r.began = time.Now()
-	err = concurrently(r.slots, func(s *slot) error {
+	err := concurrently(r.slots, func(s *slot) error {
 		return r.newOperator(4000+uint64(slices.Index(r.slots, s))).create(making, s)
 	})
 	if err != nil {
 		return err
 	}
 	rate := r.o.rate
-	if newest && r.nodes[0].AMQP != "" {
+	if own && r.nodes[0].AMQP != "" {
 		if r.amqp, err = g.createAMQP(making); err != nil {
 			return err
 		}
@@ -218,7 +216,7 @@ func (r *run) load(ctx context.Context, plan []fault) error {
 	}
 	if r.o.jobs {
 		if r.amqp == nil {
-			return errors.New("--jobs needs the current version, and no --target")
+			return errors.New("--jobs cannot be used with --target")
 		}
 		if r.jobs, err = g.createJobs(making); err != nil {
 			return fmt.Errorf("create the queues of the jobs: %w", err)
@@ -230,7 +228,7 @@ func (r *run) load(ctx context.Context, plan []fault) error {
 			return err
 		}
 	}
-	if newest {
+	if own {
 		if r.exchanges, err = g.createExchanges(making); err != nil {
 			return err
 		}

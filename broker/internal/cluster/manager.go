@@ -605,10 +605,13 @@ func (m *Manager) DisplacedBy() error { return m.displaced.cause() }
 // SharedIdentity is the client identity under which nodes use queues. It is the same on every node of the cluster, and
 // belongs to no key.
 func (m *Manager) SharedIdentity() endpoint.Fingerprint {
-	seed := []byte(m.self.fingerprint)
-	if m.Peers != nil {
-		seed = m.Peers.birth.ClusterID[:]
+	if m.Peers == nil {
+		return sharedIdentity([]byte(m.self.fingerprint))
 	}
+	return sharedIdentity(m.Peers.birth.ClusterID[:])
+}
+
+func sharedIdentity(seed []byte) endpoint.Fingerprint {
 	return sha256.Sum256(append([]byte("weida nodes\n"), seed...))
 }
 

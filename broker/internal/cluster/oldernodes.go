@@ -45,7 +45,11 @@ func CheckRunningMembers(ctx context.Context, dir datadir.Dir, id *endpoint.Iden
 			Name: n.Metadata.Name, Fingerprint: n.Spec.Fingerprint, Address: n.Spec.Address,
 		})
 	}
-	version, running := askVersions(ctx, id, members)
+	clusterID, err := parseID(state.Cluster().ID)
+	if err != nil {
+		return err
+	}
+	version, running := versionAsker{id, sharedIdentity(clusterID[:])}.askAll(ctx, members)
 	if len(running) == 0 || version >= uint64(control.MinClusterVersion) {
 		return nil
 	}
@@ -65,15 +69,22 @@ func storedIdentity(dir datadir.Dir) *endpoint.Identity {
 	return id
 }
 
-// askVersions returns the highest cluster version that another member names, and the sorted names of those that answer.
-func askVersions(ctx context.Context, id *endpoint.Identity, members []control.Seed) (highest uint64, names []string) {
+// versionAsker asks members for the cluster version, without a link.
+type versionAsker struct {
+	id *endpoint.Identity
+	// client is the identity on whose behalf it asks. A node may only forward a client's streams.
+	client endpoint.Fingerprint
+}
+
+// askAll returns the highest cluster version that another member names, and the sorted names of those that answer.
+func (a versionAsker) askAll(ctx context.Context, members []control.Seed) (highest uint64, names []string) {
 	ctx, cancel := context.WithTimeout(ctx, askVersionTimeout)
 	defer cancel()
 	versions := make([]uint64, len(members))
 	var all sync.WaitGroup
 	for i := range members {
-		if members[i].Fingerprint != id.Fingerprint().String() && members[i].Address != "" {
-			all.Go(func() { versions[i] = askVersion(ctx, id, &members[i]) })
+		if members[i].Fingerprint != a.id.Fingerprint().String() && members[i].Address != "" {
+			all.Go(func() { versions[i] = a.ask(ctx, &members[i]) })
 		}
 	}
 	all.Wait()
@@ -86,14 +97,14 @@ func askVersions(ctx context.Context, id *endpoint.Identity, members []control.S
 	return slices.Max(versions), slices.Compact(names)
 }
 
-// askVersion asks a member as a client does. It returns 0 without an answer.
-func askVersion(ctx context.Context, id *endpoint.Identity, member *control.Seed) uint64 {
+// ask returns 0 without an answer.
+func (a versionAsker) ask(ctx context.Context, member *control.Seed) uint64 {
 	key, err := endpoint.ParseFingerprint(member.Fingerprint)
 	if err != nil {
 		return 0
 	}
 	conn, err := endpoint.Dial(ctx, member.Address, endpoint.DialOptions{
-		Identity: id, Trust: endpoint.NewTrust(map[endpoint.Fingerprint]endpoint.Role{key: endpoint.RoleNode}),
+		Identity: a.id, Trust: endpoint.NewTrust(map[endpoint.Fingerprint]endpoint.Role{key: endpoint.RoleNode}),
 	})
 	if err != nil {
 		return 0
@@ -104,7 +115,8 @@ func askVersion(ctx context.Context, id *endpoint.Identity, member *control.Seed
 	if err != nil {
 		return 0
 	}
-	if _, err := stream.Write(wire.Append(nil, &wire.AskVersion{})); err != nil {
+	forwarded := wire.Append(nil, &wire.Forwarded{Client: a.client})
+	if _, err := stream.Write(wire.Append(forwarded, &wire.AskVersion{})); err != nil {
 		return 0
 	}
 	answer, _ := wire.NewReader(stream).Next() // nil after an error

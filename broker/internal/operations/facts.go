@@ -65,8 +65,9 @@ func (o *Node) facts(group uint64) status.Facts {
 	disk := o.disk()
 	f := status.Facts{
 		Node: o.number(), Name: o.c.Name, At: o.cluster.Clocks.Own().UnixMilli(), Disk: &disk,
-		MaxClusterVersion: o.c.MaxVersion, ClockOffsetMS: o.cluster.Clocks.Offset().Milliseconds(),
-		Groups: []status.Group{status.GroupOf(o.registry.Group().Status(), "", raftstore.TickEvery)},
+		MaxClusterVersion: o.c.MaxVersion, HoldVersion: o.c.HoldVersion,
+		ClockOffsetMS: o.cluster.Clocks.Offset().Milliseconds(),
+		Groups:        []status.Group{status.GroupOf(o.registry.Group().Status(), "", raftstore.TickEvery)},
 	}
 	f.Latency, f.Kafka, f.Unopened = o.c.Latency.Histograms(), o.Ports.Kafka.Load(), o.cluster.Unopened()
 	f.Slow = string(o.slow.Sign())

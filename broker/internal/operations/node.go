@@ -48,6 +48,7 @@ type Config struct {
 	MessageMax  int64
 	Drivers     []driver.Driver
 	MaxVersion  uint32 // the highest cluster version that the node supports
+	HoldVersion uint32 // see broker.Config
 	Build       status.Version
 	Consensus   status.ConsensusSettings
 	Memory      memory.Budget

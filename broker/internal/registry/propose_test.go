@@ -57,7 +57,7 @@ func TestChangeOfAFormerLeader(t *testing.T) {
 	}
 
 	r, c = formerLeader(t)
-	if err := r.Restore(snapshot(control.NewState().Snapshot())); err != nil {
+	if err := r.Restore(raftstore.PlainSnapshot(control.NewState().Snapshot())); err != nil {
 		t.Fatal(err)
 	}
 	r.Moved(moved)

@@ -9,23 +9,13 @@ import (
 	"time"
 
 	"weida/broker"
-	"weida/broker/control"
 	"weida/broker/endpoint"
 	"weida/broker/queue"
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
 	"weida/internal/admin/status"
-	"weida/internal/testbed/inprocess"
 	"weida/internal/testbed/virtual"
 )
-
-func newUsersRig(t *testing.T, options ...inprocess.Option) *rig.Frames {
-	r := rig.NewFrames(t, options...)
-	r.Until("the version is in effect", func() bool {
-		return rig.ClusterVersionOf(r.Nodes[0]) >= control.DeliveryVersion
-	})
-	return r
-}
 
 func demoUID(r *rig.Frames) uint64 { return uint64(r.Replica("demo").ID()) }
 
@@ -64,7 +54,7 @@ func endsWith(l *rig.Line, code wire.Code, text string) {
 func TestAdminClearsTheLimitOfProducers(t *testing.T) {
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
-		r := newUsersRig(t)
+		r := rig.NewFrames(t)
 		live := r.Named("live")
 		fillDemo(r, queue.ProducersMax-2, func(id string, session uint64) []queue.Command {
 			return []queue.Command{{Kind: queue.Register, Producer: id, Identity: [32]byte{1}, Session: session}}
@@ -117,7 +107,7 @@ func TestAdminClearsTheLimitOfProducers(t *testing.T) {
 func TestAdminClearsTheLimitOfSubscriptions(t *testing.T) {
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
-		r := newUsersRig(t)
+		r := rig.NewFrames(t)
 		live := r.DemoConsumer("live", 1)
 		r.DemoProducer(wire.Stored(wire.Flushed)).Put(1, "one")
 		held := live.Get(0, 1, "one")
@@ -150,7 +140,7 @@ func TestAdminClearsTheLimitOfSubscriptions(t *testing.T) {
 func TestAdminEndsAConnectedSubscription(t *testing.T) {
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
-		r := newUsersRig(t)
+		r := rig.NewFrames(t)
 		hung := r.DemoConsumer("hung", 1)
 		r.DemoProducer(wire.Stored(wire.Flushed)).Put(1, "one")
 		hung.Get(0, 1, "one")
@@ -168,7 +158,7 @@ func TestEndedProducerIDRefusesRetries(t *testing.T) {
 	virtual.Test(t, func(t *testing.T) {
 		rotated, err := endpoint.NewIdentity("rotated")
 		rig.Must(t, err)
-		r := newUsersRig(t, func(c *broker.Config) {
+		r := rig.NewFrames(t, func(c *broker.Config) {
 			c.Trust = c.Trust.With(map[endpoint.Fingerprint]endpoint.Role{rotated.Fingerprint(): endpoint.RoleClient})
 		})
 		p, old := r.Instance(7, 0).Admitted(), r.Key

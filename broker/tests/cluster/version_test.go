@@ -166,6 +166,10 @@ func TestHoldOfOneNode(t *testing.T) {
 		}
 		leadControl(r, 0)
 		wantHeld("one")
+		r.AwaitStatus(0, "the hold", func(s status.ClusterStatus) bool {
+			list := s.ClusterVersion.HeldBackBy
+			return len(list) == 1 && list[0].Node == "n3" && list[0].Why == fmt.Sprint(broker.HoldVariable, "=", previous)
+		})
 		r.Stop(2)
 		wantHeld("down")
 		r.Configs[2].HoldVersion = 0
@@ -177,5 +181,8 @@ func TestHoldOfOneNode(t *testing.T) {
 		r.Restart(2)
 		r.MakeQueue("late", rig.On("n3"))
 		r.Store(r.Client(2), "late", client.Message{})
+		r.AwaitStatus(0, "the late hold", func(s status.ClusterStatus) bool {
+			return slices.Equal(s.ClusterVersion.LateHolds, []string{"n3"}) && len(s.ClusterVersion.HeldBackBy) == 0
+		})
 	})
 }

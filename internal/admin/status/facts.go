@@ -21,9 +21,11 @@ type Facts struct {
 	// Kafka is nil unless the node has a Kafka listener.
 	Kafka *KafkaListener `json:"kafka,omitempty"`
 	// MaxClusterVersion is the highest cluster version that the node supports. A node of version 1 leaves it out.
-	MaxClusterVersion uint32       `json:"maxClusterVersion,omitempty"`
-	Diverged          []Divergence `json:"diverged,omitempty"`
-	Failures          []Failure    `json:"failures,omitempty"`
+	MaxClusterVersion uint32 `json:"maxClusterVersion,omitempty"`
+	// HoldVersion is the cluster version at which the node's operator holds the cluster, or 0.
+	HoldVersion uint32       `json:"holdVersion,omitempty"`
+	Diverged    []Divergence `json:"diverged,omitempty"`
+	Failures    []Failure    `json:"failures,omitempty"`
 	// Latency is as in Counters. A node of a version below 5 leaves it out.
 	Latency map[string]Histogram `json:"latency,omitempty"`
 	// Connectors are those that the node runs.

@@ -28,6 +28,10 @@ storage:
 # are busy on volumes that limit requests; see docs/operations/sizing.md. A change replaces the pods.
 redo: false
 
+# With 11, the cluster stays at the cluster version of the previous release, so that `helm rollback` can return to it.
+# Set it in the same `helm upgrade` that brings this release; see docs/operations/upgrade.md. A change replaces the pods.
+holdVersion: 0
+
 # Lets the nodes start on volumes that keep nothing through a power cut, such as a tmpfs. Set it only for a test.
 allowVolatileData: false
 

@@ -21,6 +21,9 @@ import (
 // version 7, which has nothing of cluster version 12.
 const Version = 8
 
+// PreviousVersion is the format of the previous release.
+const PreviousVersion = 7
+
 const magic = "WEIDABAK"
 
 // Sizes in bytes.
@@ -62,6 +65,8 @@ type Header struct {
 	Created time.Time `json:"created"`
 	// AMQPSince is the cluster version, 7 or 8, whose AMQP defaults the cluster had. It is 0 for today's defaults.
 	AMQPSince uint32 `json:"amqpSince,omitempty"`
+	// Previous makes NewWriter begin a file of PreviousVersion. The caller must add nothing that needs Version.
+	Previous bool `json:"-"`
 }
 
 // IDMax is the longest Header.ID.

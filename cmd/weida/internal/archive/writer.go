@@ -43,7 +43,11 @@ func (e *BodyError) Unwrap() error { return e.Err }
 
 // NewWriter starts a backup.
 func NewWriter(f File, h Header) (*Writer, error) {
-	preamble := binary.BigEndian.AppendUint32([]byte(magic), Version)
+	version := uint32(Version)
+	if h.Previous {
+		version = PreviousVersion
+	}
+	preamble := binary.BigEndian.AppendUint32([]byte(magic), version)
 	w := &Writer{
 		file: f, out: bufio.NewWriterSize(f, 1<<20),
 		at: position{int64(len(preamble)), crc32.Checksum(preamble, castagnoli)},

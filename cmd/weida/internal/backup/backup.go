@@ -93,6 +93,9 @@ func (b *backupRun) run(ctx context.Context) (_ *Report, err error) {
 		return nil, err
 	}
 	header.AMQPSince = state.AMQPSince
+	if header.Previous, err = b.atPreviousVersion(ctx); err != nil { // after the list, which then has no newer field
+		return nil, err
+	}
 	if b.client, err = b.cluster.Dial(ctx); err != nil {
 		return nil, err
 	}
@@ -116,8 +119,10 @@ func (b *backupRun) run(ctx context.Context) (_ *Report, err error) {
 		}
 		report.add(Line{Kind: it.Kind, Name: it.Metadata.Name, Result: "saved"})
 	}
-	if err := b.saveRevocations(ctx); err != nil {
-		return nil, err
+	if !header.Previous {
+		if err := b.saveRevocations(ctx); err != nil {
+			return nil, err
+		}
 	}
 	queues = b.withoutUnselectedDelays(queues, report)
 	b.bar = terminal.NewBar("backup", liveBytes(queues, b.SkipHistory))
@@ -126,6 +131,9 @@ func (b *backupRun) run(ctx context.Context) (_ *Report, err error) {
 		return nil, err
 	}
 	if err := b.checkRedrives(ctx, queues); err != nil {
+		return nil, err
+	}
+	if err := b.checkFormat(ctx, &header); err != nil {
 		return nil, err
 	}
 	if err := b.writer.Close(); err != nil {

@@ -64,7 +64,11 @@ spec:
         - name: weida
           {{- include "weida.container" . | nindent 10 }}
           args: [serve, --config, /etc/weida/node.yaml]
-          env: {{ prepend (.Values.extraEnv | default list) (dict "name" "STATE_DIRECTORY" "value" "/var/lib/weida") | toJson }}
+          {{- $env := list (dict "name" "STATE_DIRECTORY" "value" "/var/lib/weida") }}
+          {{- with .Values.holdVersion }}
+          {{- $env = append $env (dict "name" "WEIDA_HOLD_VERSION" "value" (toString (int .))) }}
+          {{- end }}
+          env: {{ concat $env (.Values.extraEnv | default list) | toJson }}
           ports:
             - {name: messages, containerPort: 7443, protocol: UDP}
             - {name: api, containerPort: 7443, protocol: TCP}
