@@ -88,6 +88,7 @@ type cluster struct {
 	instances uint64 // of producers, consumers, pollers, and moved and routed messages, so far
 
 	rollbacks  *rollbackRun // nil in other runs
+	subscriber *subscriber  // nil unless a fan-out run has an exclusive queue
 	wrongClock *node        // the only node whose wall clock is ever wrong; nil if any may be
 
 	// Of an exchange run.
@@ -227,7 +228,7 @@ func (c *cluster) unconverged() string {
 				q.Status)
 		}
 		if n := leader.queue.Counts(); n.Present() > 0 {
-			return fmt.Sprintf("%v holds messages: %+v", leader, n)
+			return fmt.Sprintf("%v holds messages: %+v %s", leader, n, leader.queue.MoveTrouble())
 		}
 		for _, row := range q.Status.Placement {
 			r := c.node(raftstore.NodeID(row.Number)).replicas[g.id]

@@ -149,7 +149,7 @@ func (c *controller) Ensure(k control.Queue) (bool, error) {
 		}
 	}
 	deleting := k.Metadata.DeletionTimestamp != 0
-	if deleting {
+	if deleting || k.Spec.IsExclusive() && k.Spec.Lifetime.Exclusive.Incarnation < c.n.incarnation {
 		r.queue.StopAdmission()
 	}
 	if configure, adopted := r.queue.SetSpec(c.n.o.bug.spec(k.Spec), deleting); !adopted {

@@ -121,18 +121,20 @@ var cycleCases = []rule{diedAgain, deadLetterRouted, lifetimeEnded, consumerKeep
 
 // The cases of fan-out runs.
 const (
-	severalTargets rule = "dead letter in several queues"
-	copyRecorded   rule = "dead message stays after a copy"
-	moveParked     rule = "move set aside for a target that fails"
-	endedWithout   rule = "dead message leaves without a further copy"
-	writtenFlushes rule = "flush of a copy in a written queue"
+	severalTargets    rule = "dead letter in several queues"
+	copyRecorded      rule = "dead message stays after a copy"
+	moveParked        rule = "move set aside for a target that fails"
+	endedWithout      rule = "dead message leaves without a further copy"
+	subscriberCopy    rule = "dead letter in an exclusive queue"
+	subscriberSkipped rule = "exclusive queue ended for a missed copy"
+	writtenFlushes    rule = "flush of a copy in a written queue"
 )
 
 // fanOutCases must all happen in the fan-out runs.
 var fanOutCases = []rule{
 	droppedUnroutable,
 	severalTargets, copyRecorded, endedWithout, writtenFlushes, moveRepeated, targetFull, targetLeaderless, redriven,
-	moveParked,
+	moveParked, subscriberCopy, subscriberSkipped,
 }
 
 // The cases of due runs.

@@ -117,7 +117,8 @@
 //
 // The fan-out run (fanoutrun.go) is a work run whose dead letters go through an exchange to three queues. These may be
 // full, written, or have fewer replicas, and the binding of one comes and goes. Each dead letter must arrive exactly
-// once in the two others. In a third of the seeds, the cluster version rises during the run.
+// once in the two others. In a third of the seeds, the cluster version rises during the run. In half of them an
+// exclusive queue is bound too (exclusive.go). It must get every dead letter, or end.
 //
 // In the due run (duerun.go), the source is the queue of a delayed exchange. No message may leave it before its time.
 //

@@ -86,7 +86,7 @@ func (m *model) moveKept(c *appliedCommand, e queue.Effect) {
 	moving := slices.DeleteFunc(m.all(), func(t *tracked) bool { return t.move == nil })
 	slices.SortFunc(moving, func(a, b *tracked) int { return cmp.Compare(a.move.seq, b.move.seq) })
 	for _, t := range moving[:e.Count] {
-		if !m.k.hasCopy(t.move.target, t) {
+		if !m.k.hasCopy(t.move.target, t) && !m.k.mayMiss(t.move.target) {
 			m.k.fail("W5 g%d records a copy of %v, which g%d has not stored", m.g, t.m, t.move.target)
 		}
 		t.move = nil
@@ -101,6 +101,7 @@ func (k *checker) hasCopy(g raftstore.GroupID, t *tracked) bool {
 
 // reachedAll checks a dead letter that leaves its queue. W6 has checked that no target has it twice.
 func (m *model) reachedAll(t *tracked) {
+	m.reachedSubscriber(t)
 	for _, target := range m.k.boundTo(m.g) {
 		if !m.k.hasCopy(target.id, t) {
 			m.k.fail("W10 g%d: %v leaves, and g%d has no copy", m.g, t.m, target.id)

@@ -170,7 +170,7 @@ func (m *model) moved(c *appliedCommand, t *tracked) {
 	}
 	if t.move == nil {
 		m.count(endedWithout)
-	} else if c.Kind != queue.EndMove || !m.k.hasCopy(t.move.target, t) {
+	} else if c.Kind != queue.EndMove || !m.k.hasCopy(t.move.target, t) && !m.k.mayMiss(t.move.target) {
 		m.k.fail("W5 g%d: %v leaves, and g%d has not stored it", m.g, t.m, t.move.target)
 	}
 	if !t.copyEvidence.Covers(need) {

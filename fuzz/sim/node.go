@@ -359,10 +359,8 @@ func (n *node) closeReplica(r *replica) {
 func (n *node) allReplicas() []*replica {
 	n.closing = slices.DeleteFunc(n.closing, func(r *replica) bool { return len(r.streams) == 0 })
 	list := slices.Clone(n.closing)
-	for _, g := range n.groups {
-		if r := n.replicas[g.id]; r != nil {
-			list = append(list, r)
-		}
+	for _, id := range sortedKeys(n.replicas) {
+		list = append(list, n.replicas[id])
 	}
 	return list
 }

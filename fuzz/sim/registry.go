@@ -45,6 +45,9 @@ func (r *registry) commit(command control.Command) control.Result {
 	r.log = append(r.log, command)
 	r.times = append(r.times, r.c.now)
 	if q := result.Queue; q != nil && result.Changed {
+		if q.Spec.IsExclusive() && q.Metadata.DeletionTimestamp != 0 { // the control leader may have ended it
+			r.c.check.ledger(raftstore.GroupID(q.Metadata.UID)).deleted = true
+		}
 		r.c.note("registry: g%d is %s, step %q, on %v", q.Metadata.UID, q.Status.Phase, q.Status.Step, placed(q))
 	}
 	if r.committed != nil {

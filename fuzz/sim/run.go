@@ -184,6 +184,9 @@ func (c *cluster) play() {
 	case c.o.fanOut:
 		c.addFanOutQueues()
 		c.start()
+		if !c.o.due && c.o.seed%2 == 0 {
+			c.subscribe()
+		}
 		c.startWork()
 	case c.o.handOver:
 		c.addHandOverQueues()
@@ -255,6 +258,7 @@ func (c *cluster) conclude() {
 		}
 		c.deleteQueue(g)
 	}
+	c.unsubscribe()
 	c.await("the deletion of the queues", func() string {
 		for _, n := range c.nodes {
 			if len(n.logs) > 0 {
