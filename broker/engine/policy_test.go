@@ -68,7 +68,9 @@ func TestEveryPolicyField(t *testing.T) {
 		if spec.Delivery.DeadLetterExchange != "" {
 			continue // the queue's log knows only that dead letters are kept
 		}
-		if v := set.ClusterVersion(); v != s.ClusterVersion() || m.CheckVersion(v) != nil || m.CheckVersion(v-1) == nil {
+		v := set.ClusterVersion()
+		if max(v, control.MinClusterVersion) != max(s.ClusterVersion(), control.MinClusterVersion) ||
+			m.CheckVersion(v) != nil || m.CheckVersion(v-1) == nil {
 			t.Errorf("%s needs cluster version %d in broker/queue, and another in broker/control", name, v)
 		}
 	}

@@ -35,8 +35,8 @@ type Options struct {
 	// Changed tells the reconciler to look at the queue again. It must not block.
 	Changed func(uid uint64)
 
-	// ClusterVersion returns the version whose formats this node may write. If it is nil, that is the lowest one at
-	// which a node serves.
+	// ClusterVersion returns the version whose formats this node may write. If it is nil, that is
+	// control.MinClusterVersion.
 	ClusterVersion func() uint32
 	// WallClock returns the time of day, which may step in either direction. If it is nil, Clock.Now is used.
 	WallClock func() time.Time
@@ -106,7 +106,7 @@ type Queue struct {
 func New(o Options) *Queue {
 	o.Log = o.Log.With("queue", o.Name)
 	if o.ClusterVersion == nil {
-		o.ClusterVersion = func() uint32 { return servedVersion }
+		o.ClusterVersion = func() uint32 { return control.MinClusterVersion }
 	}
 	if o.WallClock == nil {
 		o.WallClock = o.Clock.Now

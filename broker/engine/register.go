@@ -11,9 +11,6 @@ import (
 	"weida/raftstore"
 )
 
-// ClaimsVersion is the cluster version that introduced queue.Claim.
-const ClaimsVersion = 2
-
 // Claim asks for a producer id.
 type Claim struct {
 	ID       string

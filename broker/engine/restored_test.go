@@ -3,6 +3,7 @@ package engine
 import (
 	"testing"
 
+	"weida/broker/control"
 	"weida/broker/queue"
 	"weida/broker/wire"
 )
@@ -40,7 +41,7 @@ func TestRestoredMessageIsChecked(t *testing.T) {
 			continue
 		}
 		command, err := queue.Decode(p.Command(&c.f))
-		if err != nil || command.TrustedOrigin != c.trusted || command.ClusterVersion() > servedVersion {
+		if err != nil || command.TrustedOrigin != c.trusted || command.ClusterVersion() > control.MinClusterVersion {
 			t.Errorf("%+v: %+v, %v", c, command, err)
 		}
 	}

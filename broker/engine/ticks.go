@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"weida/broker/control"
 	"weida/broker/queue"
 	"weida/broker/wire"
 	"weida/raftstore"
@@ -27,13 +28,10 @@ const (
 	tickNever                  // the commands must come before any deadline fires
 )
 
-// servedVersion is the lowest cluster version at which a node serves. Its commands may always be written.
-const servedVersion = 11
-
 // reached reports whether the commands of a cluster version may be written. Such a command in the log proves a version,
 // even if this node has yet to learn of it.
 func (r *proposer) reached(version uint32) bool {
-	return version <= servedVersion || r.logged.Load() >= version || r.version() >= version
+	return version <= control.MinClusterVersion || r.logged.Load() >= version || r.version() >= version
 }
 
 // checkVersion refuses a command that the cluster version does not allow.

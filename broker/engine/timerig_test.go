@@ -90,7 +90,7 @@ type world struct {
 }
 
 func newWorld(t *testing.T) *world {
-	return &world{t: t, clock: manualClock{now: time.Unix(1_800_000_000, 0)}, version: servedVersion}
+	return &world{t: t, clock: manualClock{now: time.Unix(1_800_000_000, 0)}, version: control.MinClusterVersion}
 }
 
 // node is one replica of the world's queue.

@@ -37,7 +37,7 @@ func TestSnapshotOfCompressedMessages(t *testing.T) {
 		t.Fatal(text)
 	}
 	back, err := Restore(raw)
-	if err != nil || !bytes.Equal(back.Snapshot(), raw) || back.ClusterVersion() != maintenanceVersion {
+	if err != nil || !bytes.Equal(back.Snapshot(), raw) || !back.hasExtensions() {
 		t.Fatal(err)
 	}
 	for harmed, want := range map[string]string{
@@ -52,8 +52,8 @@ func TestSnapshotOfCompressedMessages(t *testing.T) {
 			t.Errorf("%s: %v, want %q", harmed, err, want)
 		}
 	}
-	if s.Apply(Command{Kind: Purge}, nil); s.ClusterVersion() == maintenanceVersion {
-		t.Error("an empty queue needs cluster version 7")
+	if s.Apply(Command{Kind: Purge}, nil); s.hasExtensions() {
+		t.Error("the snapshot of an empty queue has extensions")
 	}
 }
 

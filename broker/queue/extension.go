@@ -473,7 +473,8 @@ var snapshotFields = []snapshotField{
 	{102, "routed messages", func(s *State, a addValue) { s.backlog.routed.write(a) }, (*Restorer).routed},
 }
 
-// ClusterVersion returns a cluster version that the commands which produced this state must have reached.
+// ClusterVersion returns a cluster version that the commands which produced this state must have reached. It may be 0
+// for a state that every serving cluster allows.
 func (s *State) ClusterVersion() uint32 {
 	return max(s.fieldsVersion(), addedPolicyFields.Newest(&s.policy).Version)
 }
@@ -487,45 +488,8 @@ func (s *State) fieldsVersion() uint32 {
 		return feature.ComputedPolicies
 	case s.backlog.owed.count > 0:
 		return feature.OwedMessages
-	case s.HasScheduled() || s.backlog.schedule.hasTimes() || s.moves.stamp.Delays ||
-		slices.ContainsFunc(s.moves.parked, func(p parkedMove) bool { return p.stamp.Delays }):
-		return feature.DelayedExchanges
-	case s.moves.stamp.MarksReturns:
-		return feature.MarkedReturns
-	case s.history.hasOrigin():
-		return feature.HistoryOrigins
-	case s.pause.active() || s.moves.selected:
-		return feature.Levers
-	case s.history != nil || len(s.readers.list) > 0 || s.counts.Streamed > 0:
-		return feature.History
-	case s.moves.deaths.kept:
-		return feature.DeathOrder
-	case slices.ContainsFunc(s.subs.list, func(sub *subscription) bool {
-		return sub.ranked() || sub.owner != "" || sub.role == roleHandedOver
-	}):
-		return feature.PacedConsumers
-	case s.lifetime.redeclared:
-		return feature.DeleteOnCancel
-	case s.producers.hasRejected():
-		return feature.RejectPublish
-	case s.surplus != surplus{}:
-		return feature.RestoredSurplus
-	case len(s.moves.parked) > 0:
-		return feature.ParkedMoves
-	case s.moves.stamp.flags() != 0 || len(s.backlog.copies) > 0:
-		return feature.RoutedDeadLetters
-	case s.subs.raised || s.counts.Dropped > 0:
-		return feature.RaisedLimits
-	case s.backlog.failures.len > 0:
-		return feature.HandlerErrors
-	case !s.groups.empty():
-		return feature.MessageGroups
-	case s.hasExtensions():
-		return s.keys.clusterVersion()
-	case s.extended:
-		return deliveryVersion
 	}
-	return 1
+	return 0
 }
 
 func (s *State) hasExtensions() (found bool) {

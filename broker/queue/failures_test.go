@@ -48,9 +48,6 @@ func TestErrorsStayWithTheirMessagesUpToALimit(t *testing.T) {
 			t.Errorf("offset %d has the error %q, want %q", offset, got, want)
 		}
 	}
-	if version := s.ClusterVersion(); version != 8 {
-		t.Errorf("the state needs version %d", version)
-	}
 	s.Apply(Command{Kind: Purge}, nil)
 	if throughSnapshot(t, s).backlog.failures.len > 0 {
 		t.Error("a purge leaves errors")

@@ -158,8 +158,8 @@ func TestRedeclaredQueueIsNotAbandoned(t *testing.T) {
 		t.Fatal("a declare before the cancel, or the command of version 7, keeps the queue")
 	}
 	r.do(declare, attachTo(pullPrefix), Command{Kind: EndUnused, AtOnce: true})
-	if r.s.Ended() || r.s.ClusterVersion() != 9 || declare.ClusterVersion() != 9 {
-		t.Fatalf("ended: %v, at version %d", r.s.Ended(), r.s.ClusterVersion())
+	if r.s.Ended() || !r.s.lifetime.redeclared || declare.ClusterVersion() != 9 {
+		t.Fatalf("ended: %v, at version %d", r.s.Ended(), declare.ClusterVersion())
 	}
 	if r.do(attachTo("b"), cancel("b"), Command{Kind: EndUnused, AtOnce: true}); !r.s.Ended() {
 		t.Error("the queue has outlived the successor")

@@ -92,9 +92,6 @@ func TestAcknowledgeLoss(t *testing.T) {
 	if count, latest := s.Losses(); count != LossesMax+3 || len(latest) != LossesMax {
 		t.Errorf("%d events remain, and %d in detail", count, len(latest))
 	}
-	if s.ClusterVersion() != maintenanceVersion {
-		t.Errorf("the state needs cluster version %d", s.ClusterVersion())
-	}
 	s.losses.acknowledged = s.losses.count + 1
 	if _, err := Restore(s.Snapshot()); err == nil {
 		t.Error("more acknowledged events than events were restored")

@@ -75,14 +75,6 @@ func (t *producerTable) writeRejected(add addValue) {
 	})
 }
 
-func (t *producerTable) hasRejected() (found bool) {
-	t.writeRejected(func([]byte) bool {
-		found = true
-		return false
-	})
-	return found
-}
-
 func (r *Restorer) rejectedSeqs(d *decoder) string {
 	slot, list := d.Uint(), d.rising()
 	p := r.s.producers.edit(slot)

@@ -115,7 +115,7 @@ func TestSurplusSurvivesASnapshot(t *testing.T) {
 		s := timed(policy)
 		publishN(s, 5, Command{InOrder: true, Age: 1})
 		again := reloaded(t, s)
-		if again.surplus != s.surplus || again.ClusterVersion() != feature.RestoredSurplus {
+		if again.surplus != s.surplus {
 			t.Errorf("%+v: the surplus %+v became %+v", policy, s.surplus, again.surplus)
 		}
 		publishN(again, 1, Command{})

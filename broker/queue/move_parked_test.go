@@ -55,7 +55,7 @@ func TestParkedMoveResumes(t *testing.T) {
 	}
 	apply(queue.Command{Kind: queue.Tick, Time: 20, OrdersDeaths: true})
 	apply(queue.Command{Kind: queue.ParkMove, Seq: begin(7, 100, 0, 1, 2).Seq})
-	if !s.Parked(7) || s.Counts().Dead != 3 || s.ClusterVersion() != feature.ParkedMoves {
+	if !s.Parked(7) || s.Counts().Dead != 3 {
 		t.Fatalf("the move is not parked: %+v", s.Counts())
 	}
 	other := begin(8, 200, 0, 1)
@@ -84,7 +84,7 @@ func TestRedriveKeepsItsStampInLogAndSnapshot(t *testing.T) {
 	}
 	s.Apply(decoded, nil)
 	s = reopened(t, s)
-	if move, _ := s.Move(); !move.Stamp.MarksReturns || s.ClusterVersion() != feature.MarkedReturns {
-		t.Errorf("the move is %+v, at version %d", move, s.ClusterVersion())
+	if move, _ := s.Move(); !move.Stamp.MarksReturns {
+		t.Errorf("the move is %+v", move)
 	}
 }

@@ -137,7 +137,7 @@ func TestEncodingOfPriorities(t *testing.T) {
 		t.Fatal(head)
 	}
 	back, err := Restore(raw)
-	if err != nil || !bytes.Equal(back.Snapshot(), raw) || back.ClusterVersion() != maintenanceVersion {
+	if err != nil || !bytes.Equal(back.Snapshot(), raw) || !back.hasExtensions() {
 		t.Fatal(err)
 	}
 	for harmed, want := range map[string]string{

@@ -167,7 +167,7 @@ func (s *State) enqueue(offset uint64, c *Command, m message) {
 	} else if c.Delay != 0 {
 		b.delays.add(offset, b.takeWaiting(offset), s.clock.after(c.Delay))
 	}
-	if c.InOrder && c.Age != 0 { // a restore, from feature.RestoredSurplus on
+	if c.InOrder && c.Age != 0 { // a restore
 		s.surplus = s.excess()
 	}
 }

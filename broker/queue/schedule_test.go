@@ -6,8 +6,6 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
-
-	"weida/internal/cluster/feature"
 )
 
 const (
@@ -44,7 +42,7 @@ func TestMessagesWithOneTimeOfDayKeepTheirOrder(t *testing.T) {
 	for i, jitter := range []int64{0, 3, -2} {
 		s.Apply(Command{Kind: Tick, Time: 1130 + uint64(i), Wall: noon + 30 + int64(i) + jitter}, nil)
 	}
-	if got := drainOrder(s); len(got) != n || !slices.IsSorted(got) || s.ClusterVersion() != feature.DelayedExchanges {
+	if got := drainOrder(s); len(got) != n || !slices.IsSorted(got) {
 		t.Errorf("%d messages have arrived; in order: %t", len(got), slices.IsSorted(got))
 	}
 }

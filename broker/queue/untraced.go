@@ -1,7 +1,5 @@
 package queue
 
-import "weida/internal/cluster/feature"
-
 // A repeat of a key or a sequence may have other trace headers than the first publish. The queue therefore remembers
 // Command.UntracedDigest where there is one. It compares a repeat by both digests, because it may have stored the first
 // publish below the cluster version of UntracedDigest.
@@ -28,12 +26,4 @@ func (r *Restorer) untraced(d *decoder) string {
 	}
 	r.s.keys.untraced = true
 	return ""
-}
-
-// clusterVersion returns the cluster version of a state that has extensions, as far as its digests tell.
-func (t *keyTable) clusterVersion() uint32 {
-	if t.untraced {
-		return feature.UntracedRepeats
-	}
-	return maintenanceVersion
 }

@@ -18,8 +18,8 @@ func TestUntracedDigestsRaiseTheVersionOfASnapshot(t *testing.T) {
 	s := &State{}
 	s.Apply(c, nil)
 	restored, err := Restore(s.Snapshot())
-	if err != nil || restored.ClusterVersion() != feature.UntracedRepeats {
-		t.Fatalf("the snapshot has lost its version: %v", err)
+	if err != nil || !restored.keys.untraced {
+		t.Fatalf("the snapshot has lost its flag: %v", err)
 	}
 	c.Digest[0]++
 	if e := restored.Apply(c, nil)[0]; e.Kind != Duplicate {

@@ -118,14 +118,5 @@ func (s *State) Vacant(id string) bool {
 	return p != nil && s.producers.vacant(p)
 }
 
-// Consumers counts the sessions of ConsumerSessions.
+// Consumers counts the attached subscriptions, apart from pulls and cancelled ones.
 func (s *State) Consumers() int { return s.subs.consumers }
-
-// ConsumerSessions yields the sessions of the attached subscriptions, apart from pulls and cancelled ones.
-func (s *State) ConsumerSessions(yield func(session uint64) bool) {
-	for _, sub := range s.subs.list {
-		if sub.counted && !yield(sub.session) {
-			return
-		}
-	}
-}

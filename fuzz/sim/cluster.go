@@ -23,7 +23,7 @@ type options struct {
 	fat           bool   // most messages are long, so that segments roll
 	heldEvery     int    // the oracle checks one in so many of a leader's marks; 0 for none
 	moves         bool   // an operator moves queues and their leaders
-	raiseAt       micros // when the cluster version rises from the one before the newest; 0 if it starts at the newest
+	raiseAt       micros // when the cluster version rises from the lowest that serves; 0 if it starts at the newest
 	bug           bugName
 
 	work           bool // the queues have delivery policies, and the clients use them (workrun.go)

@@ -38,7 +38,7 @@
 //   - A node pauses. Its ticks run at half or twice their speed, or jump.
 //   - Clients reconnect, crash, take over each other's producer ids, or stop in the middle of a large body.
 //   - An operator moves a queue between one, three and five replicas on any nodes, moves its leader, or restarts a node
-//     in order. The cluster version rises from the one before the newest.
+//     in order. The cluster version rises from the lowest at which a node serves.
 //
 // Outside of a rollback or a redo run, disks never lose flushed data and bytes never rot, so every message that is
 // confirmed as flushed must survive. After the faults end, the cluster must converge within a bound. Then its final
@@ -117,7 +117,7 @@
 //
 // The fan-out run (fanoutrun.go) is a work run whose dead letters go through an exchange to three queues. These may be
 // full, written, or have fewer replicas, and the binding of one comes and goes. Each dead letter must arrive exactly
-// once in the two others. In a third of the seeds, the cluster version rises during the run. In half of them an
+// once in the two others. In a third of the seeds, the cluster version rises during the run. In most, an
 // exclusive queue is bound too (exclusive.go). It must get every dead letter, or end.
 //
 // In the due run (duerun.go), the source is the queue of a delayed exchange. No message may leave it before its time.

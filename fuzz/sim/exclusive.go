@@ -15,7 +15,7 @@ import (
 func (c *cluster) subscribe() {
 	n := pick(c.loop, c.nodes)
 	spec := control.QueueSpec{
-		Durability: control.Written, Limits: control.QueueLimits{Messages: pick(c.loop, []uint64{0, 3})},
+		Durability: control.Written, Limits: control.QueueLimits{Messages: pick(c.loop, []uint64{0, 1, 2})},
 		Lifetime: control.Lifetime{Exclusive: control.Exclusive{Node: n.String(), Incarnation: n.incarnation, Connection: 1}},
 	}
 	q := c.registry.mutate(control.Mutation{Verb: control.Create, Name: "subscriber", Queue: &spec})
@@ -34,7 +34,7 @@ type subscriber struct {
 // unsubscribe ends the exclusive queue, if it exists.
 func (c *cluster) unsubscribe() {
 	if s := c.subscriber; s != nil && !c.check.ledger(s.id).deleted {
-		c.deleteQueue(&s.group)
+		c.registry.mutate(control.ExpireQueue(new(c.registry.queue(&s.group)), 1))
 	}
 }
 

@@ -144,7 +144,7 @@ func (r *registry) mutate(m control.Mutation) *control.Queue {
 func (r *registry) raiseVersion() {
 	to := control.MaxClusterVersion
 	if r.c.now < r.c.o.raiseAt {
-		to--
+		to = control.MinClusterVersion
 	}
 	r.commit(control.Command{Raise: &control.Raise{To: to}})
 }

@@ -184,7 +184,7 @@ func (c *cluster) play() {
 	case c.o.fanOut:
 		c.addFanOutQueues()
 		c.start()
-		if !c.o.due && c.o.seed%2 == 0 {
+		if !c.o.due && c.o.seed%4 != 0 {
 			c.subscribe()
 		}
 		c.startWork()

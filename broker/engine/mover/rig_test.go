@@ -49,7 +49,7 @@ type worldQueue struct {
 func newMoveWorld(t *testing.T) *moveWorld {
 	w := &moveWorld{T: t, registry: control.NewState(), queues: map[uint64]*worldQueue{}}
 	w.fault = func() bool { return false }
-	w.control(control.Command{Raise: &control.Raise{To: control.MaxClusterVersion - 1}})
+	w.control(control.Command{Raise: &control.Raise{To: control.MinClusterVersion}})
 	return w
 }
 
