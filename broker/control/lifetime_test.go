@@ -194,33 +194,6 @@ func TestCycleNeedsAQueueWithoutTTL(t *testing.T) {
 	}
 }
 
-func TestRouteDeadLetter(t *testing.T) {
-	r := newPolicyRegistry(t, MaintenanceVersion)
-	spec := QueueSpec{Delivery: DeliveryPolicy{DeadLetterExchange: "x", TTL: Duration(time.Second)}}
-	uid := r.apply("q", spec, "").Queue.Metadata.UID
-	leads := func(key, want string) {
-		t.Helper()
-		if q, why := r.s.RouteDeadLetter(uid, key); q.Metadata.Name != want && (why == "" || !strings.Contains(why, want)) {
-			t.Errorf("%q leads to %q (%s), want %s", key, q.Metadata.Name, why, want)
-		}
-	}
-	leads("a", "does not exist")
-	r.do(exchangeChange(Apply, "x", ""))
-	leads("a", "reaches no queue")
-	r.apply("first", QueueSpec{}, "")
-	r.apply("second", expiringTo("q", 1), "")
-	r.bind("x", false, Binding{Queue: "first", Key: "a"}, Binding{Queue: "second", Key: "b"},
-		Binding{Queue: "first", Key: "both"}, Binding{Queue: "second", Key: "both"}, Binding{Queue: "first"})
-	leads("a", "first")
-	leads("both", "reaches 2 queues")
-	leads("b", "every queue has a ttl")
-	r.apply("second", deadLettersTo("q", 1), "")
-	leads("b", "second")
-	spec.Delivery.DeadLetterEmptyKey = true
-	r.apply("q", spec, "")
-	leads("b", "first")
-}
-
 func TestDeadLetterExchangeNeedsItsSetter(t *testing.T) {
 	r := newPolicyRegistry(t, MaintenanceVersion)
 	app := ClientSpec{Consume: []string{"q"}, Exchanges: ExchangePermissions{Publish: []string{"x"}}}

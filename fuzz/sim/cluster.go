@@ -24,6 +24,7 @@ type options struct {
 	heldEvery     int    // the oracle checks one in so many of a leader's marks; 0 for none
 	moves         bool   // an operator moves queues and their leaders
 	raiseAt       micros // when the cluster version rises from the lowest that serves; 0 if it starts at the newest
+	quiet         bool   // no node or link fails
 	bug           bugName
 
 	work           bool // the queues have delivery policies, and the clients use them (workrun.go)

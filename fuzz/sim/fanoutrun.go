@@ -18,6 +18,12 @@ func fanOutOptions(o *options) {
 	}
 }
 
+// quietFanOutOptions lets an exclusive queue last, which otherwise soon ends with its node.
+func quietFanOutOptions(o *options) {
+	fanOutOptions(o)
+	o.quiet = true
+}
+
 // addFanOutQueues creates a queue and the targets of its dead letters. One has as many replicas, and another may have
 // fewer. Both are always bound. The binding of the third comes and goes.
 func (c *cluster) addFanOutQueues() {

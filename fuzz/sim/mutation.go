@@ -119,7 +119,7 @@ var mutationList = []mutation{
 	bugOf(leverOptions, "removeDespiteHeld", "O3", "a removal goes on although a message is held or gone"),
 	bugOf(fanOutOptions, "firstTarget", "W10", "a dead letter leaves after its first copy"),
 	bugOf(fanOutOptions, "forgetCopy", "W6", "a queue does not record a copy"),
-	bugOf(fanOutOptions, "silentSkip", "W10", "an exclusive queue misses a dead letter, and goes on"),
+	bugOf(quietFanOutOptions, "silentSkip", "W10", "an exclusive queue misses a dead letter, and goes on"),
 	bugOf(dueOptions, "earlyDue", "W2", "an exchange routes a message 2 ms before it is due"),
 	bugOf(maintenanceOptions, "noResume", "M1", "a queue ignores the token of a consumer"),
 	bugOf(maintenanceOptions, "withdrawFails", "M1", "a withdrawal is a release"),

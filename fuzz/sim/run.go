@@ -224,7 +224,9 @@ func (c *cluster) play() {
 			kinds = append(kinds, f)
 		}
 	}
-	c.after(c.between(0, second), func() { c.injectFaults(kinds) })
+	if !c.o.quiet {
+		c.after(c.between(0, second), func() { c.injectFaults(kinds) })
+	}
 	if c.chance(2) {
 		c.net.transferCuts = c.rng.IntN(400)
 	}

@@ -161,8 +161,11 @@ func TestMembershipInPartition(t *testing.T) {
 // twoVotes cuts the power of a node while it votes.
 func twoVotes(s *scene) {
 	voter := s.node(3)
-	s.Isolate(1)
 	voter.speed = 0.2 // node 2 calls the election
+	s.Cut(1, 3)       // a node that is the last to lose its leader wins at once
+	s.RunUntil("the voter has lost its leader", func() bool { return !voter.peers[1] })
+	s.Run(100 * millisecond)
+	s.Isolate(1)
 	s.RunUntil("node 2 is a candidate", func() bool {
 		return s.node(2).replicas[s.g.id].role == raftstore.Candidate
 	})

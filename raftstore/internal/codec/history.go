@@ -9,7 +9,7 @@ import (
 	"weida/segment"
 )
 
-// From cluster version 9, a frame that speaks of the sender's log begins with that log's latest terms:
+// With HostOptions.Compare, a frame that speaks of the sender's log begins with that log's latest terms:
 //
 //	5         HistoryFrame
 //	uvarint   the sender's commit index
