@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 
 	"weida/broker/control"
 	"weida/broker/engine"
@@ -119,6 +120,7 @@ func (m *movePort) Open(_ context.Context, to mover.Target) (mover.Stream, *wire
 		if m.ctx.Err() != nil {
 			break
 		}
+		at = m.holderOf(to.UID, at)
 		n.instances++
 		s := &moveStream{mover: m, g: g, to: to, pending: map[uint64]*moveResult{}}
 		s.stream = newProducerStream(n.node(at), g, s, engine.Claim{ID: to.Producer, Instance: n.instances})
@@ -139,6 +141,18 @@ func (m *movePort) Open(_ context.Context, to mover.Target) (mover.Stream, *wire
 		n.stats.rule(targetLeaderless)
 	}
 	return nil, &wire.Error{Code: wire.NoQuorum}
+}
+
+// holderOf returns the node itself if the registry places a replica of a queue there, and otherwise one where it does.
+// A real node forwards a stream in that way.
+func (m *movePort) holderOf(uid uint64, node raftstore.NodeID) raftstore.NodeID {
+	n := m.r.n
+	q, _ := n.controller.state.QueueOf(uid)
+	rows := q.Status.Placement
+	if len(rows) == 0 || slices.ContainsFunc(rows, func(r control.Replica) bool { return r.Number == uint64(node) }) {
+		return node
+	}
+	return raftstore.NodeID(pick(n.loop, rows).Number)
 }
 
 // moveStream is a mover's producer on its target. It implements mover.Stream and publisher.
