@@ -52,6 +52,9 @@ var notDone = map[wire.Code]bool{
 // notAnswered converts the error of a mutation that has no result. It is indeterminate unless the error says that
 // nothing was done.
 func notAnswered(err error) *httpapi.Refusal {
+	if no, ok := errors.AsType[*httpapi.Refusal](err); ok { // the route itself has refused
+		return no
+	}
 	var e *wire.Error
 	if !errors.As(err, &e) {
 		return httpapi.Refuse(http.StatusGatewayTimeout, wire.MutationIndeterminate, "%v", err)
