@@ -207,8 +207,8 @@ export class Cluster {
 
   /** @param {{ features?: string[], members?: { https?: string }[] }} answer */
   #learn({ features, members }) {
-    // Such a node would store a repeated message twice.
-    if (!features?.includes("idempotency-keys")) {
+    // A node that lags may not list the feature yet, but a cluster never loses it.
+    if (this.#membersAt === undefined && !features?.includes("idempotency-keys")) {
       const detail = "the node is too old for this package; upgrade the cluster";
       throw new Failure(detail, { code: "E1020", temporary: true });
     }

@@ -169,7 +169,8 @@ class Cluster:
         return answer
 
     def _learn(self, answer: Json) -> None:
-        if "idempotency-keys" not in (answer.get("features") or []):  # it would store a repeated message twice
+        # A node that lags may not list the feature yet, but a cluster never loses it.
+        if self._members_at is None and "idempotency-keys" not in (answer.get("features") or []):
             raise Failure("the node is too old for this package; upgrade the cluster", "E1020", temporary=True)
         self._members_at = time.monotonic()
         if self._config.follows_members:
