@@ -32,8 +32,6 @@ type versionKeeper struct {
 	current  atomic.Uint32 // durable on this node; 0 until it is at least control.MinClusterVersion
 	proposed atomic.Uint32 // by this node as control leader, and possibly in the log
 	stored   uint32        // in versionFile; 0 if the file is absent or damaged
-	waiters  versionWaiters
-	reports  versionWaiters // of ReportVersion
 }
 
 func (k *versionKeeper) version() uint32 { return max(k.current.Load(), control.MinClusterVersion) }
