@@ -1,6 +1,7 @@
 // Package feature names the cluster version that each feature needs. A node uses a feature only once the cluster has
-// reached that version, because an older node could not read its commands, snapshots or frames. The features of
-// versions up to 7 are named in package control.
+// reached that version, because an older node could not read its commands, snapshots or frames. A node serves only
+// from version 11 on, so only decoders and the replay of old logs use the lower numbers. Package control names the
+// features of the versions up to 7.
 package feature
 
 const (
@@ -8,8 +9,6 @@ const (
 	RoutedDeadLetters = 8
 	// OtherSetters lets a dead-letter route or a connector outlast the client that set it, if others have applied it too.
 	OtherSetters = 8
-	// LargeHeaders lets a message have more than wire.HeaderBytesMax of headers.
-	LargeHeaders = 8
 	// UntracedRepeats lets a repeat of a key or a sequence have other trace headers than the first publish.
 	UntracedRepeats = 8
 	// LongTimes lets a time to live, a delay or an expiry exceed one year.
@@ -26,8 +25,6 @@ const (
 	RoutingOptions = 8
 	// IgnoredArguments lets a spec record the AMQP arguments that have no effect.
 	IgnoredArguments = 8
-	// SharedReplyQueues lets all consumers of direct reply-to on a node share one queue.
-	SharedReplyQueues = 8
 	// TemporaryQueuesLimit keeps a part of the registry free of temporary queues.
 	TemporaryQueuesLimit = 8
 	// Placement lets the registry hold the zones of nodes, repairs and rebalances.
@@ -36,23 +33,11 @@ const (
 	ChosenLeaders = 9
 	// AbandonedPromotions lets the control group take back a change of its voters that cannot be completed.
 	AbandonedPromotions = 9
-	// StoredMembers lets a node list the members in its data directory. An older build would quarantine that file.
-	StoredMembers = 9
-	// SlowNodes lets nodes compare their pauses and their lost packets.
-	SlowNodes = 8
-	// Holders lets a node tell a queue's leader the address of a client, and ask it who holds messages.
-	Holders = 8
 	// HandlerErrors lets a release or a reject carry the error of the handler.
 	HandlerErrors = 8
 	// MessageGroups lets a queue keep the order of each group of its messages, and give the groups turns.
 	MessageGroups = 8
-	// ComparedReplicas gives terms IDs, and lets replicas compare their logs and the hashes of their states.
-	ComparedReplicas = 9
 
-	// PolledCounts lets a node ask the leaders for the counts that RabbitMQ's management API shows.
-	PolledCounts = 9
-	// ExpiryHolds lets a queue's leader ask the nodes whether a client that has declared the queue is still being served.
-	ExpiryHolds = 9
 	// DeleteOnCancel lets an auto-delete queue end as soon as its last consumer has left in order.
 	DeleteOnCancel = 9
 	// TypedBindings lets a binding have the types of its AMQP arguments, in an exchange of any type.
@@ -60,10 +45,6 @@ const (
 
 	// RestoredClusters lets a cluster replace a lost one, with the same keys and another id.
 	RestoredClusters = 9
-	// OwnCopies lets a node that forwards a body use its own copy, for its replica or for a consumer.
-	OwnCopies = 9
-	// ClockReadings lets a node read the wall clocks of its peers.
-	ClockReadings = 9
 	// AssumedTime lets a Tick say how much of its time only a wall clock has supplied.
 	AssumedTime = 9
 	// PacedConsumers lets a consumer limit the bytes that are sent ahead, and name its priority and its owner.
@@ -72,14 +53,10 @@ const (
 	ParkedMoves = 9
 	// PublishInOrder lets a producer have its later messages refused after a refusal.
 	PublishInOrder = 9
-	// CommandBatches lets a node forward several commands to the control leader in one call.
-	CommandBatches = 9
 	// RestoredCopies lets a restored dead message name the targets that have it already.
 	RestoredCopies = 9
 	// DeathOrder lets a queue move its dead messages in the order of their deaths, and not of their offsets.
 	DeathOrder = 9
-	// RestoredSurplus lets a restore fill a queue beyond its maximum length.
-	RestoredSurplus = 9
 	// RejectPublish lets a queue refuse new messages at its maximum length.
 	RejectPublish = 9
 	// ZeroLimits lets a maximum length or a time to live be 0.
@@ -94,14 +71,8 @@ const (
 	PollsInSettles = 9
 	// DefaultHostPattern lets a permission cover the default virtual host and no other.
 	DefaultHostPattern = 9
-	// Activity lets a node ask the others for the recent load of the queues that they lead.
-	Activity = 9
 	// QueueDefaults lets the registry hold defaults for queues, and lets a queue take them.
 	QueueDefaults = 9
-	// DeadReplies lets a dead letter go to an address of direct reply-to.
-	DeadReplies = 9
-	// SeveralRequesters lets one reply go to several addresses of direct reply-to.
-	SeveralRequesters = 9
 	// History lets a queue keep its messages for readers, and be a stream.
 	History = 9
 	// Levers lets an operator pause a queue, close a consumer or a connection, and search, remove or move messages.
@@ -109,40 +80,14 @@ const (
 	// ExchangeHosts lets an exchange record the virtual host of its declare.
 	ExchangeHosts = 9
 
-	// ReportedRefusals lets a node tell a queue's leader of the messages that it has refused for their size.
-	ReportedRefusals = 10
 	// KeptDefaultRoutes lets a queue take a dead-letter queue from defaults although that has fewer replicas.
 	KeptDefaultRoutes = 10
 	// StreamDefaults lets defaults have values for streams.
 	StreamDefaults = 10
-	// ReaderHolders lets a lease hold a reader's name, and lets an operator see and close the holder of a name.
-	ReaderHolders = 10
-	// StartGaps lets a leader send a gap to a reader that begins at a time that is cut.
-	StartGaps = 10
 	// HistoryOrigins lets a restored history record the queue that was backed up.
 	HistoryOrigins = 10
-	// RepeatedConditions lets a search have several texts and patterns.
-	RepeatedConditions = 10
-	// AllowDrops lets a move or a redrive push messages out of its target.
-	AllowDrops = 10
-	// AskQueue lets a replay check its target without the admin API.
-	AskQueue = 10
-	// BodyBytes lets the dry run of a move ask its target for the size of its bodies.
-	BodyBytes = 10
-	// TargetDrops lets a move or a redrive ask its target for its drops.
-	TargetDrops = 10
 	// MarkedReturns lets a move or a redrive mark the dead letters that return to a queue with a history.
 	MarkedReturns = 10
-	// SeveralDeadReplies lets one dead letter go to several addresses of direct reply-to.
-	SeveralDeadReplies = 10
-	// WaitingSources lets a restored source wait for the operator, and a file source start at a line.
-	WaitingSources = 10
-	// TemporaryLogs lets the log of an exclusive queue end with its process. An older build would report it as missing.
-	TemporaryLogs = 10
-	// LongAcceptDelays lets a consumer ask the leader to hold its accepts longer on a busy disk.
-	LongAcceptDelays = 10
-	// MissedCopies lets a node report that it has left out an exclusive queue whose node seemed to be down.
-	MissedCopies = 10
 	// Quotas lets the registry hold quotas, and lets nodes ask each other for the sizes of their queues.
 	Quotas = 10
 	// Issuers lets the registry hold issuers, and lets a node store their keys. An older build would quarantine that file.
@@ -160,8 +105,6 @@ const (
 	IssuerSettings = 11
 	// CopyNotes lets the control log name the exclusive queues that may lack a confirmed copy.
 	CopyNotes = 11
-	// BorrowedRoutes lets a node without a link to the control leader route by the registry of another node.
-	BorrowedRoutes = 11
 	// SparedDeliveries lets a leader take back the deliveries of any consumer without using an attempt. It lets the
 	// subscription of basic.get name its owner, and lets a consumer send FINISH.
 	SparedDeliveries = 11
