@@ -27,8 +27,8 @@ import (
 	"weida/bench/internal/runner"
 	"weida/bench/internal/sub"
 	"weida/bench/internal/traffic"
-	"weida/internal/testbed"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed"
+	"weida/fuzz/testbed/tier"
 )
 
 // TestMain lets the test binary run as its own children and nodes, as the bench binary does.

@@ -7,7 +7,7 @@ import (
 
 	"weida/bench/internal/beside"
 	"weida/bench/internal/report"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 // TestBeside runs one short fault phase against a real node.

@@ -6,7 +6,7 @@ import (
 
 	"weida/bench/internal/pub"
 	"weida/bench/internal/report"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 // TestPub runs a small benchmark with real processes and a real disk.

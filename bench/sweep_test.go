@@ -14,8 +14,8 @@ import (
 	"weida/bench/internal/sweep"
 	"weida/broker/client"
 	"weida/broker/wire"
-	"weida/internal/testbed"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed"
+	"weida/fuzz/testbed/tier"
 )
 
 // shortSweep are the flags of one short pass.

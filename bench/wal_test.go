@@ -5,7 +5,7 @@ import (
 
 	"weida/bench/internal/report"
 	"weida/bench/internal/store"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 // TestWALTargets checks the direction of each comparison with a target.

@@ -9,14 +9,14 @@ import (
 	"strconv"
 	"time"
 
+	"weida/broker/access"
 	"weida/broker/control"
 	"weida/broker/endpoint"
-	"weida/broker/internal/access"
-	"weida/broker/internal/amqp"
-	"weida/broker/internal/amqp/frame"
-	"weida/broker/internal/declare"
-	"weida/broker/internal/exchange"
-	"weida/broker/internal/tcp"
+	"weida/broker/endpoint/tcp"
+	"weida/broker/rabbit/amqp"
+	"weida/broker/rabbit/declare"
+	"weida/broker/session/exchange"
+	"weida/broker/wire/amqp/frame"
 )
 
 // AMQPListener configures the port for AMQP 0-9-1. Clients log in with their names and tokens. The port speaks TLS with

@@ -3,10 +3,10 @@ package broker
 import (
 	"slices"
 
+	"weida/broker/access"
+	"weida/broker/cluster/registry"
 	"weida/broker/control"
 	"weida/broker/endpoint"
-	"weida/broker/internal/access"
-	"weida/broker/internal/registry"
 )
 
 // apiKeys are the keys that may call the admin API over TLS: those of the access table, and those of the nodes.

@@ -1,9 +1,9 @@
 package broker
 
 import (
+	"weida/broker/access"
+	"weida/broker/access/clientlimit"
 	"weida/broker/control"
-	"weida/broker/internal/access"
-	"weida/broker/internal/clientlimit"
 )
 
 // newClientLimits returns the table that enforces the limits of the clients in an access table.

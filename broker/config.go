@@ -10,15 +10,15 @@ import (
 	"slices"
 	"time"
 
+	"weida/broker/api/status"
 	"weida/broker/connector/driver"
 	"weida/broker/control"
 	"weida/broker/endpoint"
-	"weida/broker/internal/session"
+	"weida/broker/session"
+	"weida/broker/tests/testhook"
 	"weida/fsync"
-	"weida/internal/admin/status"
 	"weida/internal/host/asynclog"
 	"weida/internal/host/memory"
-	"weida/internal/testhook"
 	"weida/raftstore"
 )
 

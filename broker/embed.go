@@ -7,10 +7,10 @@ import (
 	"fmt"
 	"sync"
 
+	"weida/broker/access"
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/endpoint"
-	"weida/broker/internal/access"
 )
 
 // Embedded is a node in this process, and a client of it. It has the methods of that client, such as Publish and Work.

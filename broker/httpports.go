@@ -10,15 +10,15 @@ import (
 	"net/http"
 	"sync"
 
+	"weida/broker/access"
+	"weida/broker/access/sso"
 	"weida/broker/admin"
+	"weida/broker/admin/httpapi"
 	"weida/broker/endpoint"
-	"weida/broker/internal/access"
-	"weida/broker/internal/gateway"
-	"weida/broker/internal/httpapi"
-	"weida/broker/internal/rabbitapi"
-	"weida/broker/internal/session"
-	"weida/broker/internal/sso"
-	"weida/internal/admin/definitions"
+	"weida/broker/rabbit/definitions"
+	"weida/broker/rabbit/rabbitapi"
+	"weida/broker/session"
+	"weida/broker/session/gateway"
 	"weida/internal/host/socket"
 )
 

@@ -10,8 +10,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"weida/broker/internal/cluster"
-	"weida/internal/admin/status"
+	"weida/broker/api/status"
+	"weida/broker/cluster"
 	"weida/internal/host/certs"
 	"weida/internal/host/wait"
 )

@@ -1,9 +1,9 @@
 package broker
 
 import (
+	"weida/broker/access/sso"
 	"weida/broker/control"
 	"weida/broker/internal/datadir"
-	"weida/broker/internal/sso"
 )
 
 // openIssuers lets the node's access table accept the tokens of the Issuer resources.

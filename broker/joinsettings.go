@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strconv"
 
+	"weida/broker/api/status"
 	"weida/broker/control"
-	"weida/internal/admin/status"
 )
 
 // JoinSettings describes the cluster to a new node.

@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"net"
 
+	"weida/broker/admin/kafkaquorum"
+	"weida/broker/api/status"
 	"weida/broker/endpoint"
-	"weida/broker/internal/kafkaquorum"
-	"weida/internal/admin/status"
 	"weida/internal/host/socket"
 )
 

@@ -6,12 +6,12 @@ import (
 	"net/http"
 	"sync"
 
-	"weida/broker/internal/access"
-	"weida/broker/internal/declare"
-	"weida/broker/internal/httpapi"
-	"weida/broker/internal/rabbitapi"
+	"weida/broker/access"
+	"weida/broker/admin/httpapi"
+	"weida/broker/api/status"
+	"weida/broker/rabbit/declare"
+	"weida/broker/rabbit/rabbitapi"
 	"weida/broker/wire"
-	"weida/internal/admin/status"
 	"weida/internal/host/wait"
 )
 

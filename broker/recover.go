@@ -7,10 +7,10 @@ import (
 	"log/slog"
 	"slices"
 
+	"weida/broker/cluster"
+	"weida/broker/cluster/recovery"
 	"weida/broker/control"
-	"weida/broker/internal/cluster"
 	"weida/broker/internal/datadir"
-	"weida/broker/internal/recovery"
 	"weida/fsync"
 )
 

@@ -3,8 +3,8 @@ package broker
 import (
 	"context"
 
+	"weida/broker/api/status"
 	"weida/broker/control"
-	"weida/internal/admin/status"
 )
 
 // This file lets a program that embeds a node do what the admin API does.

@@ -2,8 +2,8 @@ package broker
 
 import (
 	"weida/broker/internal/nodeparts"
-	"weida/broker/internal/session"
-	"weida/internal/testhook"
+	"weida/broker/session"
+	"weida/broker/tests/testhook"
 )
 
 // The tests of a node are in other packages. They reach it through internal ones, so that this package exports nothing

@@ -19,12 +19,12 @@ import (
 	"sync/atomic"
 	"time"
 
+	"weida/broker/api/adminclient"
+	"weida/broker/api/status"
 	"weida/broker/control"
 	"weida/broker/endpoint"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/status"
+	"weida/fuzz/testbed/driver"
 	"weida/internal/host/certs"
-	"weida/internal/testbed/driver"
 )
 
 func (s *scene) awaitLogged(text string) {

@@ -14,9 +14,9 @@ import (
 	"testing"
 
 	"weida/broker/control"
-	"weida/internal/testbed"
-	"weida/internal/testbed/driver"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed"
+	"weida/fuzz/testbed/driver"
+	"weida/fuzz/testbed/tier"
 )
 
 type language struct {

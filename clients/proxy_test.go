@@ -19,8 +19,8 @@ import (
 	"sync"
 	"testing"
 
-	"weida/internal/testbed"
-	"weida/internal/testbed/driver"
+	"weida/fuzz/testbed"
+	"weida/fuzz/testbed/driver"
 )
 
 // exchange is a request at a proxy.

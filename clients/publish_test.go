@@ -15,9 +15,9 @@ import (
 	"testing"
 	"time"
 
+	"weida/broker/api/status"
 	"weida/broker/control"
-	"weida/internal/admin/status"
-	"weida/internal/testbed/driver"
+	"weida/fuzz/testbed/driver"
 )
 
 const wrongToken = control.TokenPrefix + "NOT-THE-TOKEN"

@@ -11,9 +11,9 @@ import (
 	"testing"
 	"time"
 
+	"weida/broker/api/status"
 	"weida/broker/control"
-	"weida/internal/admin/status"
-	"weida/internal/testbed/driver"
+	"weida/fuzz/testbed/driver"
 )
 
 func (s *scene) read(c *driver.Client, o driver.Options) *driver.Reader {

@@ -10,8 +10,8 @@ import (
 	"testing"
 
 	"weida/broker/control"
-	"weida/internal/testbed/driver"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/driver"
+	"weida/fuzz/testbed/tier"
 )
 
 // Each form publishes through proxies that lose every tenth answer, while one node after the other is killed. Every

@@ -9,10 +9,10 @@ import (
 	"strings"
 	"testing"
 
+	"weida/broker/api/status"
 	"weida/broker/control"
-	"weida/internal/admin/status"
-	"weida/internal/testbed/driver"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/driver"
+	"weida/fuzz/testbed/tier"
 )
 
 // scene is one scenario on one form.

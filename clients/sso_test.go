@@ -9,11 +9,11 @@ import (
 	"testing"
 	"time"
 
+	"weida/broker/api/adminclient"
 	"weida/broker/control"
-	"weida/internal/admin/adminclient"
+	"weida/fuzz/testbed/issuer"
+	"weida/fuzz/testbed/tier"
 	"weida/internal/host/wait"
-	"weida/internal/testbed/issuer"
-	"weida/internal/testbed/tier"
 )
 
 // Each worker is idle for two lifetimes of a token, and then holds a message for two more.

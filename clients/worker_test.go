@@ -17,10 +17,10 @@ import (
 	"syscall"
 	"time"
 
+	"weida/broker/api/status"
 	"weida/broker/control"
-	"weida/internal/admin/status"
-	"weida/internal/testbed"
-	"weida/internal/testbed/driver"
+	"weida/fuzz/testbed"
+	"weida/fuzz/testbed/driver"
 )
 
 // oneAttempt is the spec of a queue that loses a message with its first attempt.

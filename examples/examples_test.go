@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"weida/broker/control"
-	"weida/internal/testbed/inprocess"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/inprocess"
+	"weida/fuzz/testbed/tier"
 )
 
 // hangTimeout only ends a command that hangs.

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 // publishedRepository commits the working tree to a new repository. It returns a shell in an empty directory, in which

@@ -16,8 +16,8 @@ import (
 	"weida/broker"
 	"weida/broker/control"
 	"weida/broker/endpoint"
-	"weida/internal/testbed/inprocess"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/inprocess"
+	"weida/fuzz/testbed/tier"
 )
 
 // httpNode is a node with the queue eu/jobs, and a client that has a token for it.

@@ -10,7 +10,7 @@ import (
 	"weida/fsync"
 	"weida/fsync/faultfs"
 	"weida/fsync/memfs"
-	"weida/internal/testbed/testseed"
+	"weida/fuzz/testbed/testseed"
 )
 
 // journal is a target whose marks can be looked for on the disk: mark m is byte m at position m%perFile

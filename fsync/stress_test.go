@@ -11,7 +11,7 @@ import (
 
 	"weida/fsync"
 	"weida/fsync/memfs"
-	"weida/internal/testbed/testseed"
+	"weida/fuzz/testbed/testseed"
 )
 
 // Many owners run while rounds time out and write-backs fail. No wake-up and no flushed mark is lost, and only targets

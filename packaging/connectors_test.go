@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 // connectorWithPassword reads a credential on a node, and then finds no broker in that node's own network namespace.

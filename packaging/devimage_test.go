@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 // TestDevImage puts the image for development where RabbitMQ's image stood.

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 const recoveryPage = "../docs/operations/recovery.md"

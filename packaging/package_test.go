@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 // needTools skips the test unless the programs are installed.

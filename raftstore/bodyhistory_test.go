@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"testing"
 
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 	"weida/raftstore/internal/codec"
 	"weida/segment"
 	"weida/wal"

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"weida/fsync/memfs"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 func alone(n NodeID) []Member { return []Member{{Replica: replicaOn(n), Node: n}} }

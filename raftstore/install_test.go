@@ -12,7 +12,7 @@ import (
 
 	"weida/fsync/faultfs"
 	"weida/fsync/memfs"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 	"weida/raftstore/internal/codec"
 	"weida/segment"
 )

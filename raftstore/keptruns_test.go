@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"weida/fsync/memfs"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 	"weida/raftstore/internal/codec"
 	"weida/raftstore/internal/fixture"
 	"weida/wal"

@@ -11,7 +11,7 @@ import (
 
 	"weida/fsync"
 	"weida/fsync/memfs"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 	"weida/raftstore/internal/codec"
 	"weida/segment"
 	"weida/wal"

@@ -13,8 +13,8 @@ import (
 	"weida/fsync"
 	"weida/fsync/faultfs"
 	"weida/fsync/memfs"
-	"weida/internal/testbed/testseed"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/testseed"
+	"weida/fuzz/testbed/tier"
 	"weida/segment"
 	"weida/wal"
 )

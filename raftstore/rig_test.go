@@ -15,7 +15,7 @@ import (
 	"weida/fsync"
 	"weida/fsync/faultfs"
 	"weida/fsync/memfs"
-	"weida/internal/testbed/testseed"
+	"weida/fuzz/testbed/testseed"
 	"weida/raftstore/internal/fixture"
 	"weida/segment"
 	"weida/wal"

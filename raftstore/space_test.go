@@ -7,7 +7,7 @@ import (
 
 	"weida/fsync/faultfs"
 	"weida/fsync/memfs"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 	"weida/segment"
 )
 

@@ -8,7 +8,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"weida/fsync/memfs"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 	"weida/raftstore/internal/codec"
 )
 

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"weida/fsync"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 	"weida/segment"
 )
 

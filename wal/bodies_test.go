@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"weida/fsync/memfs"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 	"weida/segment"
 )
 

@@ -10,7 +10,7 @@ import (
 
 	"weida/fsync"
 	"weida/fsync/memfs"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 	"weida/segment"
 	"weida/wal/internal/format"
 	"weida/wal/internal/index"

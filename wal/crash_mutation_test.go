@@ -12,7 +12,7 @@ import (
 	"weida/fsync"
 	"weida/fsync/faultfs"
 	"weida/fsync/memfs"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 // flushSkipper makes a flush succeed without effect if it follows a given call. That selects one flush of a directory.

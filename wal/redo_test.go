@@ -12,8 +12,8 @@ import (
 	"weida/fsync"
 	"weida/fsync/faultfs"
 	"weida/fsync/memfs"
+	"weida/fuzz/testbed/tier"
 	"weida/internal/redo"
-	"weida/internal/testbed/tier"
 	"weida/segment"
 	"weida/wal/internal/format"
 )

@@ -14,7 +14,7 @@ import (
 
 	"weida/fsync"
 	"weida/fsync/memfs"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 	"weida/segment"
 )
 

@@ -11,7 +11,7 @@ import (
 	"syscall"
 
 	"weida/bench/internal/load"
-	"weida/internal/testbed/testca"
+	"weida/fuzz/testbed/testca"
 )
 
 // server is one nats-server process.

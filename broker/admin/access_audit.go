@@ -11,12 +11,12 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"weida/broker/access"
+	"weida/broker/admin/httpapi"
+	"weida/broker/admin/httpmsg"
 	"weida/broker/control"
-	"weida/broker/internal/access"
-	"weida/broker/internal/httpapi"
-	"weida/broker/internal/httpmsg"
+	"weida/broker/control/kinds"
 	"weida/broker/wire"
-	"weida/internal/cluster/kinds"
 )
 
 const (

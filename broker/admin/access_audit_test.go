@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"weida/broker/access"
 	"weida/broker/endpoint"
-	"weida/broker/internal/access"
 )
 
 func TestAuditLog(t *testing.T) {

@@ -4,8 +4,8 @@ import (
 	"net/http"
 	"sync"
 
+	"weida/broker/admin/httpapi"
 	"weida/broker/endpoint"
-	"weida/broker/internal/httpapi"
 	"weida/broker/wire"
 )
 

@@ -4,8 +4,8 @@ import (
 	"context"
 	"log/slog"
 
-	"weida/broker/internal/access"
-	"weida/broker/internal/httpapi"
+	"weida/broker/access"
+	"weida/broker/admin/httpapi"
 )
 
 // Login identifies a client of the AMQP listener by its name and a token or password. A failure shares the limits and

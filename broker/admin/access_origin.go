@@ -11,10 +11,10 @@ import (
 	"sync"
 	"time"
 
+	"weida/broker/admin/httpapi"
+	"weida/broker/api/status"
 	"weida/broker/endpoint"
-	"weida/broker/internal/httpapi"
 	"weida/broker/wire"
-	"weida/internal/admin/status"
 )
 
 // Header must be present on every request that changes something. A browser does not let another site's page send it.

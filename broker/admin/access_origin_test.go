@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"weida/internal/admin/status"
+	"weida/broker/api/status"
 )
 
 // Only a loopback Host is served, which defeats DNS rebinding.

@@ -6,10 +6,10 @@ import (
 	"strings"
 	"testing"
 
+	"weida/broker/access"
 	"weida/broker/control"
+	"weida/broker/control/password"
 	"weida/broker/endpoint"
-	"weida/broker/internal/access"
-	"weida/internal/protocol/password"
 )
 
 func TestBasicLoginWithAPassword(t *testing.T) {

@@ -3,12 +3,12 @@ package admin
 import (
 	"cmp"
 
+	"weida/broker/access"
+	"weida/broker/admin/httpapi"
+	"weida/broker/api/status"
 	"weida/broker/control"
-	"weida/broker/internal/access"
-	"weida/broker/internal/httpapi"
-	"weida/internal/admin/status"
-	"weida/internal/cluster/feature"
-	"weida/internal/protocol/routing"
+	"weida/broker/control/feature"
+	"weida/broker/wire/routing"
 )
 
 // mayChange returns a refusal unless the caller may make a mutation now.

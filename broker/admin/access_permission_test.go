@@ -16,12 +16,12 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"weida/broker/access"
+	"weida/broker/admin/httpapi"
+	"weida/broker/admin/httpmsg"
+	"weida/broker/api/status"
+	"weida/broker/control/kinds"
 	"weida/broker/endpoint"
-	"weida/broker/internal/access"
-	"weida/broker/internal/httpapi"
-	"weida/broker/internal/httpmsg"
-	"weida/internal/admin/status"
-	"weida/internal/cluster/kinds"
 )
 
 // apiRig is a rig that also serves the API port, over real TLS on loopback.

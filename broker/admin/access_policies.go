@@ -4,11 +4,11 @@ import (
 	"slices"
 	"strings"
 
+	"weida/broker/access"
+	"weida/broker/admin/httpapi"
 	"weida/broker/control"
-	"weida/broker/internal/access"
-	"weida/broker/internal/httpapi"
-	"weida/internal/cluster/feature"
-	"weida/internal/protocol/routing"
+	"weida/broker/control/feature"
+	"weida/broker/wire/routing"
 )
 
 // The route that a policy gives needs nobody's permissions. This file keeps a client from the policies of a virtual

@@ -8,9 +8,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"weida/broker/internal/access"
-	"weida/broker/internal/httpapi"
-	"weida/broker/internal/httpmsg"
+	"weida/broker/access"
+	"weida/broker/admin/httpapi"
+	"weida/broker/admin/httpmsg"
 	"weida/internal/host/wait"
 )
 

@@ -7,9 +7,9 @@ import (
 	"strings"
 	"testing"
 
+	"weida/broker/access"
+	"weida/broker/admin/httpapi"
 	"weida/broker/endpoint"
-	"weida/broker/internal/access"
-	"weida/broker/internal/httpapi"
 )
 
 // A watch shows only the queues that its key may use at the time, and ends when the key is revoked.

@@ -9,12 +9,12 @@ import (
 	"strings"
 	"testing"
 
+	"weida/broker/access"
+	"weida/broker/admin/httpapi"
+	"weida/broker/admin/httpmsg"
+	"weida/broker/api/status"
 	"weida/broker/control"
 	"weida/broker/endpoint"
-	"weida/broker/internal/access"
-	"weida/broker/internal/httpapi"
-	"weida/broker/internal/httpmsg"
-	"weida/internal/admin/status"
 )
 
 // httpsRig calls the handler of the https port. Each client has a token that is its name.

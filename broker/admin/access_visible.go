@@ -5,11 +5,11 @@ import (
 	"slices"
 	"strings"
 
+	"weida/broker/access"
+	"weida/broker/admin/httpapi"
+	"weida/broker/api/status"
 	"weida/broker/control"
-	"weida/broker/internal/access"
-	"weida/broker/internal/httpapi"
-	"weida/internal/admin/status"
-	"weida/internal/protocol/routing"
+	"weida/broker/wire/routing"
 )
 
 // This file removes from a response what only an admin may see. Each function copies what it changes, because responses

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"weida/broker/internal/httpapi"
+	"weida/broker/admin/httpapi"
 )
 
 // paramsBodyMax is how many bytes of a body are searched for parameters.

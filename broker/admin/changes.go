@@ -6,8 +6,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"weida/broker/admin/httpapi"
 	"weida/broker/control"
-	"weida/broker/internal/httpapi"
 	"weida/broker/wire"
 )
 

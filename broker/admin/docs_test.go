@@ -13,10 +13,10 @@ import (
 	"testing"
 	"time"
 
+	"weida/broker/admin/httpapi"
+	"weida/broker/api/status"
 	"weida/broker/control"
-	"weida/broker/internal/httpapi"
 	"weida/broker/wire"
-	"weida/internal/admin/status"
 )
 
 // apiPage is the page that describes the API, with the code blocks of one language.

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
+	"weida/broker/admin/httpapi"
 	"weida/broker/control"
-	"weida/broker/internal/httpapi"
 	"weida/broker/wire"
 	"weida/raftstore"
 )

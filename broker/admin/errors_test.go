@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"weida/broker/api/status"
 	"weida/broker/control"
-	"weida/internal/admin/status"
 )
 
 // Each cause is sent for its case, and not for a similar refusal.

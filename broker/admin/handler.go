@@ -8,11 +8,11 @@ import (
 	"sync"
 	"time"
 
+	"weida/broker/admin/httpapi"
+	"weida/broker/admin/httpmsg"
+	"weida/broker/api/status"
 	"weida/broker/control"
-	"weida/broker/internal/gateway"
-	"weida/broker/internal/httpapi"
-	"weida/broker/internal/httpmsg"
-	"weida/internal/admin/status"
+	"weida/broker/session/gateway"
 )
 
 // Options of a handler. The zero value works.

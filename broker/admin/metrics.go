@@ -10,8 +10,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
-	"weida/broker/internal/httpapi"
-	"weida/internal/admin/status"
+	"weida/broker/admin/httpapi"
+	"weida/broker/api/status"
 )
 
 // scrapesMax limits the concurrent scrapes of each kind.

@@ -1,7 +1,7 @@
 package admin
 
 import (
-	"weida/internal/admin/status"
+	"weida/broker/api/status"
 	"weida/internal/lists"
 )
 

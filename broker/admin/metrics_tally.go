@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"sync"
 
-	"weida/internal/admin/status"
+	"weida/broker/api/status"
 )
 
 // flows count the messages that passed through a queue.

@@ -3,9 +3,9 @@ package admin
 import (
 	"strconv"
 
+	"weida/broker/api/status"
+	"weida/broker/cluster/slownode"
 	"weida/broker/control"
-	"weida/broker/internal/slownode"
-	"weida/internal/admin/status"
 )
 
 // sumsOf emits the default metrics.

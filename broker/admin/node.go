@@ -4,9 +4,9 @@ import (
 	"context"
 	"time"
 
+	"weida/broker/admin/httpapi"
+	"weida/broker/api/status"
 	"weida/broker/control"
-	"weida/broker/internal/httpapi"
-	"weida/internal/admin/status"
 )
 
 // Node is what the handlers need of a broker node. All methods may be called from any goroutine; only those with a

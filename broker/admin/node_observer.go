@@ -5,9 +5,9 @@ import (
 	"slices"
 	"time"
 
+	"weida/broker/admin/httpapi"
+	"weida/broker/api/status"
 	"weida/broker/control"
-	"weida/broker/internal/httpapi"
-	"weida/internal/admin/status"
 )
 
 // factsTimeout limits the wait for the other nodes' facts.

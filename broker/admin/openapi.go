@@ -9,10 +9,10 @@ import (
 	"slices"
 	"strings"
 
+	"weida/broker/admin/httpapi"
+	"weida/broker/admin/httpmsg"
+	"weida/broker/api/status"
 	"weida/broker/control"
-	"weida/broker/internal/httpapi"
-	"weida/broker/internal/httpmsg"
-	"weida/internal/admin/status"
 	"weida/internal/lists"
 	yaml "weida/internal/text/input/document"
 )

@@ -11,8 +11,8 @@ import (
 
 	"go.yaml.in/yaml/v4"
 
-	"weida/broker/internal/httpapi"
-	"weida/internal/admin/status"
+	"weida/broker/admin/httpapi"
+	"weida/broker/api/status"
 )
 
 const openAPIFile = "../../docs/reference/openapi.yaml"

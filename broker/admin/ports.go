@@ -10,12 +10,12 @@ import (
 	"strconv"
 	"time"
 
+	"weida/broker/access"
+	"weida/broker/admin/httpapi"
+	"weida/broker/admin/httpmsg"
+	"weida/broker/api/status"
 	"weida/broker/client"
-	"weida/broker/internal/access"
-	"weida/broker/internal/httpapi"
-	"weida/broker/internal/httpmsg"
 	"weida/broker/wire"
-	"weida/internal/admin/status"
 	"weida/internal/host/wait"
 )
 

@@ -5,8 +5,8 @@ import (
 	"net/http"
 	"strings"
 
-	"weida/broker/internal/access"
-	"weida/broker/internal/httpapi"
+	"weida/broker/access"
+	"weida/broker/admin/httpapi"
 )
 
 // RabbitMQAPI is RabbitMQ's management API.

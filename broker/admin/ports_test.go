@@ -8,9 +8,9 @@ import (
 	"strings"
 	"testing"
 
+	"weida/broker/access"
+	"weida/broker/admin/httpapi"
 	"weida/broker/endpoint"
-	"weida/broker/internal/access"
-	"weida/broker/internal/httpapi"
 )
 
 func TestMonitorServesOnlyMetricsAndProbes(t *testing.T) {

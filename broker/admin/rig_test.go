@@ -11,8 +11,8 @@ import (
 	"testing"
 
 	"weida/broker/admin/admintest"
+	"weida/broker/api/status"
 	"weida/broker/control"
-	"weida/internal/admin/status"
 )
 
 // rig is a handler over a fake node that has only a real registry.

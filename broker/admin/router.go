@@ -7,9 +7,9 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"weida/broker/internal/httpapi"
+	"weida/broker/admin/httpapi"
+	"weida/broker/api/status"
 	"weida/broker/wire"
-	"weida/internal/admin/status"
 	"weida/internal/text/spelling"
 )
 

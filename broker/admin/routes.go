@@ -5,7 +5,7 @@ import (
 	"errors"
 	"net/http"
 
-	"weida/broker/internal/httpapi"
+	"weida/broker/admin/httpapi"
 	"weida/broker/wire"
 )
 

@@ -4,8 +4,8 @@ import (
 	"context"
 	"slices"
 
-	"weida/broker/internal/httpapi"
-	"weida/internal/admin/status"
+	"weida/broker/admin/httpapi"
+	"weida/broker/api/status"
 )
 
 func (s *overviewRoutes) activityRoutes() []httpapi.Route {

@@ -7,8 +7,8 @@ import (
 	"strconv"
 	"strings"
 
-	"weida/broker/internal/httpapi"
-	"weida/internal/admin/status"
+	"weida/broker/admin/httpapi"
+	"weida/broker/api/status"
 )
 
 // amqpRoutes lists the users of all nodes' AMQP listeners.

@@ -5,10 +5,10 @@ import (
 	"net/http"
 	"strings"
 
+	"weida/broker/admin/httpapi"
+	"weida/broker/api/status"
 	"weida/broker/control"
-	"weida/broker/internal/httpapi"
 	"weida/broker/wire"
-	"weida/internal/admin/status"
 )
 
 // reasonMax limits the reason for closing a connection, so that it fits into AMQP's reply text.

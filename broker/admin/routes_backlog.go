@@ -3,8 +3,8 @@ package admin
 import (
 	"context"
 
-	"weida/broker/internal/httpapi"
-	"weida/internal/admin/status"
+	"weida/broker/admin/httpapi"
+	"weida/broker/api/status"
 )
 
 func (s *queueRoutes) backlogRoute() httpapi.Route {

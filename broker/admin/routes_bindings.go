@@ -11,14 +11,14 @@ import (
 	"strconv"
 	"strings"
 
+	"weida/broker/access"
+	"weida/broker/admin/httpapi"
+	"weida/broker/api/harm"
+	"weida/broker/api/status"
 	"weida/broker/control"
-	"weida/broker/internal/access"
-	"weida/broker/internal/amqp/properties"
-	"weida/broker/internal/httpapi"
 	"weida/broker/wire"
-	"weida/internal/admin/harm"
-	"weida/internal/admin/status"
-	"weida/internal/protocol/routing"
+	"weida/broker/wire/amqp/properties"
+	"weida/broker/wire/routing"
 )
 
 func (s *resourceRoutes) bindingRoutes() []httpapi.Route {

@@ -6,10 +6,10 @@ import (
 	"strings"
 	"testing"
 
+	"weida/broker/access"
+	"weida/broker/api/status"
 	"weida/broker/control"
 	"weida/broker/endpoint"
-	"weida/broker/internal/access"
-	"weida/internal/admin/status"
 )
 
 // newBindingRig returns a rig with the fanout exchanges events and secret, and the queues mine and secret. Its client

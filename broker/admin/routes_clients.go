@@ -4,11 +4,11 @@ import (
 	"fmt"
 	"net/http"
 
+	"weida/broker/admin/httpapi"
+	"weida/broker/api/harm"
 	"weida/broker/control"
-	"weida/broker/internal/httpapi"
 	"weida/broker/wire"
-	"weida/internal/admin/harm"
-	"weida/internal/protocol/routing"
+	"weida/broker/wire/routing"
 )
 
 // A change of a client can stop the bindings, dead letters and connectors that it has set up, unless they pass to the

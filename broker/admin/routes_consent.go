@@ -11,13 +11,13 @@ import (
 	"sync"
 	"time"
 
+	"weida/broker/admin/httpapi"
+	"weida/broker/api/harm"
+	"weida/broker/api/status"
 	"weida/broker/control"
-	"weida/broker/internal/httpapi"
 	"weida/broker/wire"
-	"weida/internal/admin/harm"
-	"weida/internal/admin/status"
+	"weida/broker/wire/routing"
 	"weida/internal/host/wait"
-	"weida/internal/protocol/routing"
 )
 
 // This file asks package harm about a request, and refuses what lacks the caller's consent.

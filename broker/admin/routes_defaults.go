@@ -6,9 +6,9 @@ import (
 	"strconv"
 	"strings"
 
+	"weida/broker/admin/httpapi"
+	"weida/broker/api/status"
 	"weida/broker/control"
-	"weida/broker/internal/httpapi"
-	"weida/internal/admin/status"
 )
 
 var (

@@ -5,10 +5,10 @@ import (
 	"strings"
 	"testing"
 
+	"weida/broker/access"
+	"weida/broker/api/status"
 	"weida/broker/control"
 	"weida/broker/endpoint"
-	"weida/broker/internal/access"
-	"weida/internal/admin/status"
 )
 
 func TestQueueAdminKeepsARouteFromDefaults(t *testing.T) {

@@ -4,10 +4,10 @@ import (
 	"context"
 	"slices"
 
+	"weida/broker/admin/httpapi"
+	"weida/broker/api/status"
 	"weida/broker/control"
-	"weida/broker/internal/httpapi"
-	"weida/internal/admin/status"
-	"weida/internal/protocol/routing"
+	"weida/broker/wire/routing"
 )
 
 // The queue of a delayed exchange is in no list of queues. The exchange shows its state.

@@ -7,8 +7,8 @@ import (
 	"strconv"
 	"time"
 
-	"weida/broker/internal/httpapi"
-	"weida/internal/admin/status"
+	"weida/broker/admin/httpapi"
+	"weida/broker/api/status"
 )
 
 // holdMax is the longest hold on a queue's dead letters.

@@ -7,10 +7,10 @@ import (
 	"slices"
 	"strings"
 
-	"weida/broker/internal/access"
-	"weida/broker/internal/httpapi"
-	"weida/broker/internal/httpmsg"
-	"weida/internal/admin/status"
+	"weida/broker/access"
+	"weida/broker/admin/httpapi"
+	"weida/broker/admin/httpmsg"
+	"weida/broker/api/status"
 )
 
 // problemsShown limits the lines of a health response, unless it is verbose.

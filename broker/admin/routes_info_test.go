@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"weida/broker/api/status"
 	"weida/broker/control"
-	"weida/internal/admin/status"
 )
 
 func problem(object string) status.Problem {

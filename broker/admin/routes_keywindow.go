@@ -5,11 +5,11 @@ import (
 	"net/http"
 	"time"
 
+	"weida/broker/admin/httpapi"
+	"weida/broker/api/status"
 	"weida/broker/control"
-	"weida/broker/internal/httpapi"
 	"weida/broker/wire"
-	"weida/internal/admin/status"
-	"weida/internal/protocol/routing"
+	"weida/broker/wire/routing"
 )
 
 const keyWindowPath = "/v1/exchanges/{name}/key-window"

@@ -5,11 +5,11 @@ import (
 	"slices"
 	"sort"
 
+	"weida/broker/admin/httpapi"
+	"weida/broker/api/status"
 	"weida/broker/control"
-	"weida/broker/internal/httpapi"
+	"weida/broker/control/kinds"
 	"weida/broker/wire"
-	"weida/internal/admin/status"
-	"weida/internal/cluster/kinds"
 	"weida/internal/lists"
 )
 

@@ -7,11 +7,11 @@ import (
 	"strconv"
 	"time"
 
+	"weida/broker/admin/httpapi"
+	"weida/broker/api/harm"
+	"weida/broker/api/status"
 	"weida/broker/control"
-	"weida/broker/internal/httpapi"
 	"weida/broker/wire"
-	"weida/internal/admin/harm"
-	"weida/internal/admin/status"
 )
 
 // pauseMax limits the length of a pause that ends by itself.

@@ -10,12 +10,12 @@ import (
 	"slices"
 	"strconv"
 
-	"weida/broker/internal/access"
-	"weida/broker/internal/httpapi"
-	"weida/broker/internal/httpmsg"
+	"weida/broker/access"
+	"weida/broker/admin/httpapi"
+	"weida/broker/admin/httpmsg"
+	"weida/broker/api/filter"
+	"weida/broker/api/status"
 	"weida/broker/wire"
-	"weida/internal/admin/filter"
-	"weida/internal/admin/status"
 )
 
 // searchCountDefault is how many offsets a search without a count returns at most.

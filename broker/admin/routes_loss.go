@@ -6,8 +6,8 @@ import (
 	"math"
 	"strconv"
 
-	"weida/broker/internal/httpapi"
-	"weida/internal/admin/status"
+	"weida/broker/admin/httpapi"
+	"weida/broker/api/status"
 )
 
 func (s *queueRoutes) lossRoutes() []httpapi.Route {

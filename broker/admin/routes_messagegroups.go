@@ -3,8 +3,8 @@ package admin
 import (
 	"context"
 
-	"weida/broker/internal/httpapi"
-	"weida/internal/admin/status"
+	"weida/broker/admin/httpapi"
+	"weida/broker/api/status"
 )
 
 // messageGroupsDefault is how many groups a request without a limit gets.

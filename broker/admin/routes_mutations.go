@@ -7,12 +7,12 @@ import (
 	"strconv"
 	"sync"
 
+	"weida/broker/admin/httpapi"
+	"weida/broker/api/harm"
+	"weida/broker/api/status"
 	"weida/broker/control"
-	"weida/broker/internal/httpapi"
-	"weida/internal/admin/harm"
-	"weida/internal/admin/status"
-	"weida/internal/cluster/feature"
-	"weida/internal/cluster/kinds"
+	"weida/broker/control/feature"
+	"weida/broker/control/kinds"
 	"weida/internal/text/duration"
 )
 

@@ -7,11 +7,11 @@ import (
 	"strings"
 	"time"
 
+	"weida/broker/admin/httpapi"
+	"weida/broker/api/harm"
+	"weida/broker/api/status"
 	"weida/broker/control"
-	"weida/broker/internal/httpapi"
 	"weida/broker/wire"
-	"weida/internal/admin/harm"
-	"weida/internal/admin/status"
 )
 
 // judgedMutation is a mutation as it is proposed, with what it costs.

@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"fmt"
 
+	"weida/broker/admin/httpapi"
+	"weida/broker/api/status"
 	"weida/broker/control"
-	"weida/broker/internal/httpapi"
-	"weida/internal/admin/status"
 )
 
 // checkRestoredStart refuses a change that ends the wait of a restored source, and does not say where it starts.

@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"net/http"
 
+	"weida/broker/admin/httpapi"
+	"weida/broker/api/status"
 	"weida/broker/control"
-	"weida/broker/internal/httpapi"
-	"weida/internal/admin/status"
 )
 
 func (s *resourceRoutes) nodeRoutes() []httpapi.Route {

@@ -5,9 +5,9 @@ import (
 	"strings"
 	"testing"
 
+	"weida/broker/api/status"
+	"weida/broker/api/status/statustest"
 	"weida/broker/control"
-	"weida/internal/admin/status"
-	"weida/internal/admin/status/statustest"
 )
 
 // A change of a node is proposed unless a group would lose its majority.

@@ -9,9 +9,9 @@ import (
 	"testing"
 	"time"
 
+	"weida/broker/api/status"
+	"weida/broker/api/status/statustest"
 	"weida/broker/control"
-	"weida/internal/admin/status"
-	"weida/internal/admin/status/statustest"
 )
 
 // clusterNode serves a Cluster from its first node, and counts how often the others are asked for all their groups.

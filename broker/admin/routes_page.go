@@ -8,9 +8,9 @@ import (
 	"net/http/pprof"
 	"strings"
 
-	"weida/broker/internal/httpapi"
+	"weida/broker/admin/httpapi"
+	"weida/broker/api/status"
 	"weida/broker/wire"
-	"weida/internal/admin/status"
 )
 
 //go:embed page

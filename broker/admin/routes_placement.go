@@ -1,9 +1,9 @@
 package admin
 
 import (
+	"weida/broker/admin/httpapi"
+	"weida/broker/api/status"
 	"weida/broker/control"
-	"weida/broker/internal/httpapi"
-	"weida/internal/admin/status"
 )
 
 // placementRoutes serves the settings and requests that move replicas.

@@ -6,11 +6,11 @@ import (
 	"strconv"
 	"time"
 
+	"weida/broker/admin/httpapi"
+	"weida/broker/api/status"
 	"weida/broker/client"
-	"weida/broker/internal/gateway"
-	"weida/broker/internal/httpapi"
+	"weida/broker/session/gateway"
 	"weida/broker/wire"
-	"weida/internal/admin/status"
 	"weida/internal/text/timestamp"
 )
 

@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"testing"
 
-	"weida/broker/internal/httpapi"
+	"weida/broker/admin/httpapi"
 	"weida/broker/wire"
 )
 

@@ -8,11 +8,11 @@ import (
 	"slices"
 	"strconv"
 
+	"weida/broker/admin/httpapi"
+	"weida/broker/api/harm"
+	"weida/broker/api/status"
 	"weida/broker/control"
-	"weida/broker/internal/httpapi"
 	"weida/broker/wire"
-	"weida/internal/admin/harm"
-	"weida/internal/admin/status"
 	"weida/internal/text/duration"
 )
 

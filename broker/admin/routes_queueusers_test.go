@@ -10,8 +10,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"weida/broker/api/status"
 	"weida/broker/wire"
-	"weida/internal/admin/status"
 )
 
 // usersRig is a node that records the requests about a queue's users.

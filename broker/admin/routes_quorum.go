@@ -10,9 +10,9 @@ import (
 
 	"github.com/go-json-experiment/json/jsontext"
 
-	"weida/broker/internal/httpapi"
+	"weida/broker/admin/httpapi"
+	"weida/broker/api/status"
 	"weida/broker/wire"
-	"weida/internal/admin/status"
 )
 
 // quorumRoutes serves the state of the groups, the checks, and the changes of a group's leader.

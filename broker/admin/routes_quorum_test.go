@@ -9,10 +9,10 @@ import (
 	"strings"
 	"testing"
 
+	"weida/broker/api/status"
+	"weida/broker/api/status/statustest"
 	"weida/broker/control"
 	"weida/broker/wire"
-	"weida/internal/admin/status"
-	"weida/internal/admin/status/statustest"
 	"weida/raftstore"
 )
 

@@ -5,12 +5,12 @@ import (
 	"slices"
 	"strings"
 
+	"weida/broker/access"
+	"weida/broker/admin/httpapi"
+	"weida/broker/api/status"
 	"weida/broker/control"
-	"weida/broker/internal/access"
-	"weida/broker/internal/httpapi"
-	"weida/internal/admin/status"
+	"weida/broker/wire/routing"
 	"weida/internal/lists"
-	"weida/internal/protocol/routing"
 )
 
 var paramIgnoreQuotas = httpapi.Param{

@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"context"
 
-	"weida/broker/internal/httpapi"
+	"weida/broker/admin/httpapi"
+	"weida/broker/api/status"
 	"weida/broker/queue"
-	"weida/internal/admin/status"
 )
 
 // readerRoutes returns the routes for the operator of a queue's readers. They need no adminMessages.

@@ -3,10 +3,10 @@ package admin
 import (
 	"strconv"
 
-	"weida/broker/internal/access"
-	"weida/broker/internal/httpapi"
+	"weida/broker/access"
+	"weida/broker/admin/httpapi"
+	"weida/broker/api/status"
 	"weida/broker/wire"
-	"weida/internal/admin/status"
 )
 
 func (s *queueRoutes) redriveRoutes() []httpapi.Route {

@@ -7,11 +7,11 @@ import (
 	"strings"
 	"testing"
 
+	"weida/broker/access"
+	"weida/broker/api/status"
 	"weida/broker/control"
 	"weida/broker/endpoint"
-	"weida/broker/internal/access"
 	"weida/broker/wire"
-	"weida/internal/admin/status"
 )
 
 // redrivingNode records the redrives that it is asked for.

@@ -1,10 +1,10 @@
 package admin
 
 import (
+	"weida/broker/admin/httpapi"
+	"weida/broker/api/status"
 	"weida/broker/control"
-	"weida/broker/internal/httpapi"
-	"weida/internal/admin/status"
-	"weida/internal/cluster/kinds"
+	"weida/broker/control/kinds"
 )
 
 // request is what a client may send to make or change a resource. Spec is the spec of its kind.

@@ -12,9 +12,9 @@ import (
 	"testing"
 	"time"
 
+	"weida/broker/admin/httpapi"
+	"weida/broker/api/status"
 	"weida/broker/control"
-	"weida/broker/internal/httpapi"
-	"weida/internal/admin/status"
 )
 
 // A body that is not one resource is refused with the path of the first wrong field and what would be right.

@@ -8,10 +8,10 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"weida/broker/admin/httpapi"
+	"weida/broker/api/status"
 	"weida/broker/control"
-	"weida/broker/internal/httpapi"
 	"weida/broker/wire"
-	"weida/internal/admin/status"
 )
 
 // resourceRoutes serves the resources of the registry: queues, exchanges, connectors, clients and nodes.

@@ -15,10 +15,10 @@ import (
 	"testing/synctest"
 	"time"
 
+	"weida/broker/api/status"
 	"weida/broker/control"
 	"weida/broker/wire"
-	"weida/internal/admin/status"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 const connectorSpec = `{"protocol":"file","direction":"sink","address":"/var/out","queue":"a","evidence":"written",` +

@@ -3,9 +3,9 @@ package admin
 import (
 	"cmp"
 
+	"weida/broker/admin/httpapi"
+	"weida/broker/api/status"
 	"weida/broker/control"
-	"weida/broker/internal/httpapi"
-	"weida/internal/admin/status"
 )
 
 // restoreRoutes serves the state of a cluster that replaces a lost one.

@@ -7,11 +7,11 @@ import (
 	"slices"
 	"time"
 
+	"weida/broker/admin/httpapi"
+	"weida/broker/api/harm"
+	"weida/broker/api/status"
 	"weida/broker/control"
-	"weida/broker/internal/httpapi"
-	"weida/internal/admin/harm"
-	"weida/internal/admin/status"
-	"weida/internal/cluster/kinds"
+	"weida/broker/control/kinds"
 )
 
 // reviewBodyMax bounds the manifests of one review, in bytes.

@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"slices"
 
+	"weida/broker/admin/httpapi"
+	"weida/broker/api/status"
 	"weida/broker/control"
-	"weida/broker/internal/httpapi"
-	"weida/internal/admin/status"
 )
 
 func (s *resourceRoutes) revocationRoutes() []httpapi.Route {

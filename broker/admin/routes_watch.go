@@ -8,9 +8,9 @@ import (
 	"strconv"
 	"time"
 
-	"weida/broker/internal/httpapi"
+	"weida/broker/admin/httpapi"
+	"weida/broker/api/status"
 	"weida/broker/wire"
-	"weida/internal/admin/status"
 	"weida/internal/host/wait"
 )
 

@@ -15,8 +15,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"weida/broker/api/status"
 	"weida/broker/control"
-	"weida/internal/admin/status"
 )
 
 // sse reads the events of one watch.

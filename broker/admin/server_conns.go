@@ -9,7 +9,7 @@ import (
 	"net/netip"
 	"sync"
 
-	"weida/broker/internal/httpmsg"
+	"weida/broker/admin/httpmsg"
 )
 
 // connectionsMax limits the connections to one HTTP port, to leave file descriptors for the store.

@@ -13,7 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"weida/broker/internal/httpapi"
+	"weida/broker/admin/httpapi"
 	"weida/broker/wire"
 )
 

@@ -1,8 +1,8 @@
 package client
 
 import (
-	"weida/broker/internal/amqp/properties"
 	"weida/broker/wire"
+	"weida/broker/wire/amqp/properties"
 )
 
 // ExpandHeaders makes the headers of a message from an AMQP 0-9-1 publisher readable. It adds a header of text for each

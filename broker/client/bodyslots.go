@@ -6,7 +6,7 @@ import (
 	"sync"
 
 	"weida/broker/endpoint"
-	"weida/broker/internal/transport"
+	"weida/broker/endpoint/transport"
 )
 
 // bodyReserve is how many of a connection's body streams a single queue leaves to the others.

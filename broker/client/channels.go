@@ -4,8 +4,8 @@ import (
 	"context"
 
 	"weida/broker/endpoint"
-	"weida/broker/internal/channel"
-	"weida/broker/internal/transport"
+	"weida/broker/endpoint/channel"
+	"weida/broker/endpoint/transport"
 	"weida/broker/wire"
 )
 

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"weida/broker/endpoint"
-	"weida/broker/internal/channel"
+	"weida/broker/endpoint/channel"
 	"weida/broker/wire"
 )
 

@@ -6,7 +6,7 @@ import (
 	"sync"
 
 	"weida/broker/wire"
-	"weida/internal/protocol/compression"
+	"weida/broker/wire/compression"
 )
 
 // A producer compresses with the codec that the node has named last. It does so once, in Send, and resends the same

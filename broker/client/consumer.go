@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"weida/broker/internal/transport"
+	"weida/broker/endpoint/transport"
 	"weida/broker/wire"
 	"weida/internal/host/memory"
 )

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"sync"
 
-	"weida/broker/internal/bodystream"
+	"weida/broker/endpoint/bodystream"
 	"weida/broker/wire"
 )
 

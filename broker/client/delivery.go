@@ -12,10 +12,10 @@ import (
 	"github.com/quic-go/quic-go"
 	"github.com/zeebo/xxh3"
 
-	"weida/broker/internal/bodystream"
-	"weida/broker/internal/transport"
+	"weida/broker/endpoint/bodystream"
+	"weida/broker/endpoint/transport"
 	"weida/broker/wire"
-	"weida/internal/protocol/compression"
+	"weida/broker/wire/compression"
 )
 
 // Delivery is one delivery of a message. Settle it with Accept, Release or Reject.

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"weida/broker/wire"
-	"weida/internal/protocol/copies"
+	"weida/broker/wire/copies"
 )
 
 // ExchangeProducer opens a producer on an exchange. Each message goes to the queues that its RoutingKey matches, and

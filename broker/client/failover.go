@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"weida/broker/internal/liveness"
+	"weida/broker/endpoint/liveness"
 	"weida/broker/wire"
 	"weida/internal/host/wait"
 )

@@ -11,7 +11,7 @@ import (
 	"github.com/quic-go/quic-go"
 	"github.com/zeebo/xxh3"
 
-	"weida/broker/internal/transport"
+	"weida/broker/endpoint/transport"
 	"weida/broker/wire"
 )
 

@@ -13,9 +13,9 @@ import (
 	"github.com/quic-go/quic-go"
 
 	"weida/broker/endpoint"
-	"weida/broker/internal/bodystream"
-	"weida/broker/internal/channel"
-	"weida/broker/internal/transport"
+	"weida/broker/endpoint/bodystream"
+	"weida/broker/endpoint/channel"
+	"weida/broker/endpoint/transport"
 )
 
 // link is one connection to a node.

@@ -9,8 +9,8 @@ import (
 
 	"weida/broker/endpoint"
 	"weida/broker/wire"
+	"weida/broker/wire/retry"
 	"weida/internal/host/wait"
-	"weida/internal/protocol/retry"
 )
 
 const (

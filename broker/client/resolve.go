@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"weida/broker/endpoint"
-	"weida/broker/internal/transport"
+	"weida/broker/endpoint/transport"
 )
 
 const (

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"weida/broker/wire"
-	"weida/internal/protocol/retry"
+	"weida/broker/wire/retry"
 )
 
 const (

@@ -8,7 +8,7 @@ import (
 
 	"weida/broker/endpoint"
 	"weida/broker/wire"
-	"weida/internal/protocol/retry"
+	"weida/broker/wire/retry"
 )
 
 const (

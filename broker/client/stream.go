@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"weida/broker/endpoint"
-	"weida/broker/internal/bodystream"
-	"weida/broker/internal/channel"
-	"weida/broker/internal/transport"
+	"weida/broker/endpoint/bodystream"
+	"weida/broker/endpoint/channel"
+	"weida/broker/endpoint/transport"
 	"weida/broker/wire"
 )
 

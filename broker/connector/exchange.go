@@ -10,7 +10,7 @@ import (
 	"weida/broker/connector/driver"
 	"weida/broker/control"
 	"weida/broker/wire"
-	"weida/internal/protocol/copies"
+	"weida/broker/wire/copies"
 )
 
 // lossUnroutable means that a source drops a message that its exchange routes to no queue. Without it, the source

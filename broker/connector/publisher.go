@@ -12,10 +12,10 @@ import (
 	"weida/broker/client"
 	"weida/broker/connector/driver"
 	"weida/broker/wire"
+	"weida/broker/wire/amqp/header"
+	"weida/broker/wire/retry"
+	"weida/broker/wire/schedule"
 	"weida/internal/host/wait"
-	"weida/internal/protocol/retry"
-	"weida/internal/protocol/schedule"
-	"weida/internal/rabbitspec/header"
 )
 
 // interruptedError ends an attempt whose stream to the queue has ended. A new leader is usually there at once.

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"weida/internal/protocol/routing"
+	"weida/broker/wire/routing"
 	"weida/internal/varint"
 )
 

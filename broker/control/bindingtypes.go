@@ -6,7 +6,7 @@ import (
 	"maps"
 	"slices"
 
-	"weida/internal/protocol/routing"
+	"weida/broker/wire/routing"
 	"weida/internal/varint"
 )
 

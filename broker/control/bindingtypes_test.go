@@ -4,8 +4,8 @@ import (
 	"reflect"
 	"testing"
 
-	"weida/internal/cluster/feature"
-	"weida/internal/protocol/routing"
+	"weida/broker/control/feature"
+	"weida/broker/wire/routing"
 )
 
 func TestTypedBindingsNeedVersion9AndSurviveASnapshot(t *testing.T) {

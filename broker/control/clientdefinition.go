@@ -4,8 +4,8 @@ import (
 	"slices"
 	"strings"
 
-	"weida/internal/cluster/feature"
-	"weida/internal/protocol/routing"
+	"weida/broker/control/feature"
+	"weida/broker/wire/routing"
 )
 
 // This file has what a client needs to stand for a user of RabbitMQ's management API.

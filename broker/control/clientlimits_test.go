@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"weida/internal/cluster/feature"
+	"weida/broker/control/feature"
 )
 
 func applyLimits(t *testing.T, s *State, role string, limits *ClientLimits) Result {

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"weida/internal/cluster/clusterid"
+	"weida/broker/control/clusterid"
 	"weida/internal/lists"
 )
 

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 // apply applies a queue's spec, which must be accepted.

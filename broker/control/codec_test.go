@@ -11,7 +11,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"weida/internal/protocol/routing"
+	"weida/broker/wire/routing"
 )
 
 // fill sets every field to a non-zero value, to expose a field that an encoding omits.

@@ -1,6 +1,6 @@
 package control
 
-import "weida/internal/protocol/routing"
+import "weida/broker/wire/routing"
 
 // A source connector may publish to an exchange instead of a queue. That needs MaintenanceVersion.
 

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"slices"
 
-	"weida/internal/cluster/feature"
+	"weida/broker/control/feature"
 	"weida/internal/varint"
 )
 

@@ -4,7 +4,7 @@ import (
 	"reflect"
 	"testing"
 
-	"weida/internal/cluster/feature"
+	"weida/broker/control/feature"
 )
 
 func TestNoteStaysUntilItIsClearedOrItsQueueIsRemoved(t *testing.T) {

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"weida/internal/cluster/feature"
+	"weida/broker/control/feature"
 )
 
 const fieldDeadLetterQueue = "spec.delivery.deadLetterQueue"

@@ -1,7 +1,7 @@
 package control
 
 import (
-	"weida/internal/protocol/routing"
+	"weida/broker/wire/routing"
 	"weida/internal/varint"
 )
 

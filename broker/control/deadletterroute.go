@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"weida/internal/cluster/feature"
-	"weida/internal/protocol/routing"
+	"weida/broker/control/feature"
+	"weida/broker/wire/routing"
 )
 
 // From feature.RoutedDeadLetters on, a dead letter goes to every queue that a publish to its exchange would reach.

@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
-	"weida/internal/cluster/feature"
-	"weida/internal/protocol/routing"
+	"weida/broker/control/feature"
+	"weida/broker/wire/routing"
 )
 
 // Each of these retry loops is refused at cluster version 7, and accepted from the next.

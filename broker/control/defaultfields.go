@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"weida/internal/cluster/policyfield"
+	"weida/broker/control/policyfield"
 )
 
 // setting is the fields of a QueueSpec that take their defaults together or not at all.

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"slices"
 
-	"weida/internal/protocol/routing"
+	"weida/broker/wire/routing"
 )
 
 // A queue is declared before it is bound. It may therefore take a dead-letter exchange from defaults, and then be bound

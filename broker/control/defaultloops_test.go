@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"weida/internal/cluster/feature"
+	"weida/broker/control/feature"
 )
 
 func TestBoundQueueGivesUpDefaultsThatRemoveMessages(t *testing.T) {

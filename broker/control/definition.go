@@ -4,7 +4,7 @@ import (
 	"encoding/json"
 	"slices"
 
-	"weida/internal/protocol/routing"
+	"weida/broker/wire/routing"
 )
 
 // KindDefinition is the kind of a Definition. It needs cluster version 11.

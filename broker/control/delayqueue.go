@@ -5,8 +5,8 @@ import (
 	"strings"
 	"time"
 
-	"weida/internal/cluster/feature"
-	"weida/internal/protocol/routing"
+	"weida/broker/control/feature"
+	"weida/broker/wire/routing"
 )
 
 // A delayed exchange keeps its messages in a queue of its own, which names the exchange as its dead-letter exchange.

@@ -3,7 +3,7 @@ package control
 import (
 	"testing"
 
-	"weida/internal/cluster/feature"
+	"weida/broker/control/feature"
 )
 
 func TestDeliveryCountSurvivesASnapshot(t *testing.T) {

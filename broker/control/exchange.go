@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"fmt"
 
-	"weida/internal/protocol/routing"
+	"weida/broker/wire/routing"
 	"weida/internal/varint"
 )
 

@@ -9,8 +9,8 @@ import (
 
 	"pgregory.net/rapid"
 
-	"weida/internal/protocol/routing"
-	"weida/internal/testbed/tier"
+	"weida/broker/wire/routing"
+	"weida/fuzz/testbed/tier"
 	"weida/raftstore"
 )
 

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"weida/internal/protocol/routing"
+	"weida/broker/wire/routing"
 )
 
 // The types of exchanges that pass each message to one target, which a hash chooses. They need cluster version 11.

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"weida/broker/internal/extension"
+	"weida/broker/control/extension"
 )
 
 // From MaintenanceVersion on, a command and a snapshot may end with an extension block. A new field of a spec is a row

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"weida/broker/internal/extension"
+	"weida/broker/control/extension"
 	"weida/internal/varint"
 )
 

@@ -4,9 +4,9 @@ import (
 	"encoding/binary"
 	"slices"
 
-	"weida/broker/internal/extension"
-	"weida/internal/cluster/feature"
-	"weida/internal/cluster/policyfield"
+	"weida/broker/control/extension"
+	"weida/broker/control/feature"
+	"weida/broker/control/policyfield"
 )
 
 // This file has one row for each field of a spec that the fixed layouts lack. The row gives the field its encoding in

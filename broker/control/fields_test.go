@@ -9,8 +9,8 @@ import (
 	"strings"
 	"testing"
 
-	"weida/broker/internal/extension"
-	"weida/internal/cluster/policyfield"
+	"weida/broker/control/extension"
+	"weida/broker/control/policyfield"
 )
 
 // A field of an older version must not hide one of a newer version.

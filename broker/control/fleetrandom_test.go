@@ -7,8 +7,8 @@ import (
 	"slices"
 	"testing"
 
-	"weida/internal/testbed/testseed"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/testseed"
+	"weida/fuzz/testbed/tier"
 )
 
 // Users, operators and nodes act at random, with stale registries, two control leaders, lost proposals, crashes and

@@ -9,9 +9,9 @@ import (
 	"slices"
 	"strings"
 
+	"weida/broker/control/password"
+	"weida/broker/wire/routing"
 	"weida/internal/lists"
-	"weida/internal/protocol/password"
-	"weida/internal/protocol/routing"
 )
 
 // The import of release 0.7.0 has written a prefix of the default virtual host as "shop*", which also covers a host

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"weida/internal/cluster/feature"
+	"weida/broker/control/feature"
 )
 
 // With the default exchange as a dead-letter exchange, a publisher chooses the target, and only the permissions of the

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"weida/internal/cluster/feature"
+	"weida/broker/control/feature"
 )
 
 func TestRouteIsInheritedFromVersion11(t *testing.T) {

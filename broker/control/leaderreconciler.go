@@ -6,7 +6,7 @@ import (
 	"maps"
 	"slices"
 
-	"weida/internal/cluster/placement"
+	"weida/broker/control/placement"
 	"weida/internal/lists"
 )
 

@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"weida/internal/testbed/testseed"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/testseed"
+	"weida/fuzz/testbed/tier"
 )
 
 // lifecycle is a script that creates, changes and deletes queues with and without messages, reuses a name, and deletes

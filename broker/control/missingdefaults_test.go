@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"weida/internal/cluster/feature"
+	"weida/broker/control/feature"
 )
 
 // misses checks that MissingDefaults has some texts, or that it is empty if none is given.

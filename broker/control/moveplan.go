@@ -3,7 +3,7 @@ package control
 import (
 	"slices"
 
-	"weida/internal/cluster/placement"
+	"weida/broker/control/placement"
 )
 
 // nodeHealth is what the control leader knows of the nodes beyond the registry.

@@ -3,7 +3,7 @@ package control
 import (
 	"fmt"
 
-	"weida/internal/cluster/feature"
+	"weida/broker/control/feature"
 	"weida/internal/lists"
 )
 

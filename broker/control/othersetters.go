@@ -4,8 +4,8 @@ import (
 	"maps"
 	"slices"
 
-	"weida/internal/cluster/feature"
-	"weida/internal/protocol/routing"
+	"weida/broker/control/feature"
+	"weida/broker/wire/routing"
 	"weida/internal/varint"
 )
 

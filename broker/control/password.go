@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
-	"weida/internal/cluster/feature"
-	"weida/internal/protocol/password"
+	"weida/broker/control/feature"
+	"weida/broker/control/password"
 	"weida/internal/varint"
 )
 

@@ -5,7 +5,7 @@ import (
 	"maps"
 	"slices"
 
-	"weida/internal/cluster/feature"
+	"weida/broker/control/feature"
 )
 
 // Step is the stage of a placement change. Each step is recorded in the control log, so a new leader resumes it.

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"weida/internal/cluster/feature"
+	"weida/broker/control/feature"
 	"weida/internal/varint"
 )
 

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"weida/internal/protocol/routing"
+	"weida/broker/wire/routing"
 	"weida/internal/text/pattern"
 )
 

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"weida/internal/protocol/routing"
+	"weida/broker/wire/routing"
 )
 
 // This file has the pure functions that give a queue and an exchange their effective specs. State.Apply depends on

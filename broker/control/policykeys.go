@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
-	"weida/internal/cluster/feature"
-	"weida/internal/protocol/routing"
+	"weida/broker/control/feature"
+	"weida/broker/wire/routing"
 )
 
 // PolicyKeys are the keys of a policy with their values, or the arguments of a declare.

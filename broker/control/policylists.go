@@ -10,8 +10,8 @@ import (
 	"slices"
 	"strings"
 
+	"weida/broker/wire/routing"
 	"weida/internal/lists"
-	"weida/internal/protocol/routing"
 )
 
 // The registry itself makes a policy when it knows the values and some names, and not the pattern. The pattern of such

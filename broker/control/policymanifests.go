@@ -4,7 +4,7 @@ import (
 	"maps"
 	"slices"
 
-	"weida/internal/cluster/feature"
+	"weida/broker/control/feature"
 )
 
 // An export, a backup or an import of release 0.7.0 has what a registry of that release has stored. This file converts

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"weida/internal/cluster/policyfield"
+	"weida/broker/control/policyfield"
 )
 
 // option is the keys of a policy that only have a meaning together, and the fields of a spec that they decide.

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"weida/internal/protocol/routing"
+	"weida/broker/wire/routing"
 )
 
 // An effective spec records its policies, and what was declared in their place. It can therefore be written back, or

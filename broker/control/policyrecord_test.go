@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"weida/internal/cluster/feature"
+	"weida/broker/control/feature"
 )
 
 const oldPolicy = `{"pattern":"^q$","definition":{"max-length":3,"dead-letter-exchange":"x","alternate-exchange":"x"}}`

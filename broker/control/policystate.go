@@ -5,8 +5,8 @@ import (
 	"maps"
 	"slices"
 
-	"weida/internal/cluster/feature"
-	"weida/internal/protocol/routing"
+	"weida/broker/control/feature"
+	"weida/broker/wire/routing"
 )
 
 // From feature.ComputedPolicies on, the specs in the registry's tables are effective ones. This file keeps them

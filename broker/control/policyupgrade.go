@@ -9,8 +9,8 @@ import (
 	"slices"
 	"strings"
 
+	"weida/broker/wire/routing"
 	"weida/internal/lists"
-	"weida/internal/protocol/routing"
 )
 
 // This file converts the effective specs that release 0.7.0 has stored, in the entry that raises the cluster version.

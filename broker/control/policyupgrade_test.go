@@ -11,8 +11,8 @@ import (
 	"strings"
 	"testing"
 
-	"weida/internal/cluster/feature"
-	"weida/internal/protocol/password"
+	"weida/broker/control/feature"
+	"weida/broker/control/password"
 )
 
 // importedBy070 returns the mutations of an import of release 0.7.0.

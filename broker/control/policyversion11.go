@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"weida/internal/protocol/routing"
+	"weida/broker/wire/routing"
 )
 
 // Below feature.ComputedPolicies, the registry stores effective specs. This file gives the nodes the specs to propose,

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
+	"weida/broker/wire/routing"
 	"weida/internal/lists"
-	"weida/internal/protocol/routing"
 	"weida/internal/varint"
 )
 

@@ -10,7 +10,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"weida/internal/cluster/feature"
+	"weida/broker/control/feature"
 )
 
 // defaultsRegistry passes every command through its encoding, and the state through a snapshot.

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"weida/internal/cluster/feature"
+	"weida/broker/control/feature"
 )
 
 type quotaRegistry struct{ *policyRegistry }

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
-	"weida/broker/internal/extension"
-	"weida/internal/protocol/routing"
+	"weida/broker/control/extension"
+	"weida/broker/wire/routing"
 )
 
 // The registry decides on the counts of a quota, so they are exact. Package quota decides on its bytes.

@@ -1,6 +1,6 @@
 package control
 
-import "weida/internal/cluster/placement"
+import "weida/broker/control/placement"
 
 // Options configure a reconciler. Node and Disk are required.
 type Options struct {

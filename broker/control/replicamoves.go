@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"weida/internal/cluster/placement"
+	"weida/broker/control/placement"
 	"weida/internal/lists"
 )
 

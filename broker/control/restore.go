@@ -1,8 +1,8 @@
 package control
 
 import (
-	"weida/internal/cluster/clusterid"
-	"weida/internal/cluster/feature"
+	"weida/broker/control/clusterid"
+	"weida/broker/control/feature"
 	"weida/internal/varint"
 )
 

@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"weida/internal/cluster/clusterid"
-	"weida/internal/cluster/feature"
+	"weida/broker/control/clusterid"
+	"weida/broker/control/feature"
 )
 
 func TestRestoreEndsOnceAndOnlyAtItsVersion(t *testing.T) {

@@ -5,7 +5,7 @@ import (
 	"reflect"
 	"testing"
 
-	"weida/internal/cluster/feature"
+	"weida/broker/control/feature"
 )
 
 // commitEncoded applies a mutation as a node reads it from the log.

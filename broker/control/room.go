@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"weida/internal/cluster/placement"
+	"weida/broker/control/placement"
 )
 
 // withRoom decides again for a queue that gets new replicas, and avoids the nodes that have no room for its messages.

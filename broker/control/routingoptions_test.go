@@ -5,8 +5,8 @@ import (
 	"slices"
 	"testing"
 
-	"weida/internal/cluster/feature"
-	"weida/internal/protocol/routing"
+	"weida/broker/control/feature"
+	"weida/broker/wire/routing"
 )
 
 func TestRoutingOptionsNeedVersion8AndSurvive(t *testing.T) {

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"weida/internal/protocol/routing"
+	"weida/broker/wire/routing"
 )
 
 // Each step is a mutation, and says who has set the resource afterwards and what that client lacks.

@@ -6,7 +6,7 @@ import (
 	"iter"
 	"slices"
 
-	"weida/broker/internal/extension"
+	"weida/broker/control/extension"
 	"weida/internal/varint"
 )
 

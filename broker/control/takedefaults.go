@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"weida/internal/cluster/feature"
+	"weida/broker/control/feature"
 	"weida/internal/varint"
 )
 

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"weida/internal/cluster/feature"
+	"weida/broker/control/feature"
 )
 
 // longDelayMax takes the place of DelayMax in a delivery policy and a lifetime, from feature.LongTimes on.

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"weida/internal/cluster/feature"
+	"weida/broker/control/feature"
 )
 
 // End returns when the token expires, or the zero time if it never does.

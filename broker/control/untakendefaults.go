@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
-	"weida/internal/cluster/feature"
-	"weida/internal/protocol/routing"
+	"weida/broker/control/feature"
+	"weida/broker/wire/routing"
 )
 
 // whyNoDefaults returns why a queue takes no defaults at all, or "". A queue that only expires takes them, because

@@ -1,7 +1,7 @@
 package control
 
 import (
-	"weida/internal/cluster/feature"
+	"weida/broker/control/feature"
 	"weida/internal/varint"
 )
 

@@ -11,7 +11,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"weida/internal/cluster/policyfield"
+	"weida/broker/control/policyfield"
 )
 
 // Bounds of resources (docs/reference/limits.md).

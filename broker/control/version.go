@@ -5,8 +5,8 @@ import (
 	"math"
 	"slices"
 
-	"weida/internal/cluster/feature"
-	"weida/internal/protocol/routing"
+	"weida/broker/control/feature"
+	"weida/broker/wire/routing"
 	"weida/internal/varint"
 )
 

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"weida/internal/protocol/routing"
+	"weida/broker/wire/routing"
 )
 
 // The name of a queue does not tell its virtual host: "eu/jobs" may be "jobs" in the host "eu", or a name in the

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"weida/internal/cluster/placement"
+	"weida/broker/control/placement"
 )
 
 const mib = 1 << 20

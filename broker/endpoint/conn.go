@@ -12,8 +12,8 @@ import (
 
 	"github.com/quic-go/quic-go"
 
-	"weida/broker/internal/liveness"
-	"weida/broker/internal/udp"
+	"weida/broker/endpoint/liveness"
+	"weida/broker/endpoint/udp"
 )
 
 // ALPNMessaging is the protocol between clients and nodes. Peers have protocols of their own.

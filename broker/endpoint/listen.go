@@ -11,7 +11,7 @@ import (
 
 	"github.com/quic-go/quic-go"
 
-	"weida/broker/internal/udp"
+	"weida/broker/endpoint/udp"
 )
 
 const (

@@ -10,8 +10,8 @@ import (
 
 	"github.com/quic-go/quic-go"
 
-	"weida/broker/internal/liveness"
-	"weida/broker/internal/udp"
+	"weida/broker/endpoint/liveness"
+	"weida/broker/endpoint/udp"
 )
 
 // The protocols between nodes: consensus and bodies never share a connection.

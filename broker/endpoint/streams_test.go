@@ -10,7 +10,7 @@ import (
 	"github.com/quic-go/quic-go"
 
 	"weida/broker/endpoint"
-	"weida/broker/internal/bodystream"
+	"weida/broker/endpoint/bodystream"
 )
 
 // pair is a connection with both its ends.

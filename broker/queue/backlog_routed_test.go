@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"weida/internal/cluster/feature"
+	"weida/broker/control/feature"
 )
 
 func TestRoutedMarksLastUntilTheyAreForgotten(t *testing.T) {

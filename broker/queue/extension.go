@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"slices"
 
-	"weida/broker/internal/extension"
-	"weida/internal/cluster/feature"
+	"weida/broker/control/extension"
+	"weida/broker/control/feature"
 	"weida/internal/varint"
 )
 

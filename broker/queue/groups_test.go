@@ -9,7 +9,7 @@ import (
 	"slices"
 	"testing"
 
-	"weida/internal/testbed/testseed"
+	"weida/fuzz/testbed/testseed"
 )
 
 // groupRig drives a queue with one consumer.

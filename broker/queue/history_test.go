@@ -8,7 +8,7 @@ import (
 	"slices"
 	"testing"
 
-	"weida/internal/testbed/testseed"
+	"weida/fuzz/testbed/testseed"
 	"weida/segment"
 )
 

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"testing"
 
-	"weida/internal/cluster/feature"
-	routed "weida/internal/protocol/copies"
+	"weida/broker/control/feature"
+	routed "weida/broker/wire/copies"
 )
 
 func offsetsOf(s *State, keep func(Message) bool) (offsets []uint64) {

@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"testing"
 
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 // manners are patterns of consecutive messages. In the worst realistic one, producers alternate, lengths and sequences

@@ -9,7 +9,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 // kinds draws messages that follow each other in some manner, extreme ones included.

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"testing"
 
+	"weida/broker/control/feature"
 	"weida/broker/queue"
-	"weida/internal/cluster/feature"
 )
 
 // reopened returns the state that a snapshot of s gives.

@@ -1,9 +1,9 @@
 package queue
 
 import (
-	"weida/broker/internal/extension"
-	"weida/internal/cluster/feature"
-	"weida/internal/cluster/policyfield"
+	"weida/broker/control/extension"
+	"weida/broker/control/feature"
+	"weida/broker/control/policyfield"
 	"weida/internal/varint"
 )
 

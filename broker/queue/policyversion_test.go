@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"weida/broker/internal/extension"
+	"weida/broker/control/extension"
 )
 
 // A field of an older version must not hide a field of the policy that needs a newer one.

@@ -12,7 +12,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 // priorityMixes are the priorities that the messages of one history have.

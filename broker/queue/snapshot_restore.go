@@ -7,7 +7,7 @@ import (
 	"math"
 	"slices"
 
-	"weida/broker/internal/extension"
+	"weida/broker/control/extension"
 	"weida/internal/varint"
 )
 

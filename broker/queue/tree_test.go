@@ -7,7 +7,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 // checkTree compares a tree with a map in every way it can be read, and its nodes with their bounds.

@@ -3,7 +3,7 @@ package queue
 import (
 	"testing"
 
-	"weida/internal/cluster/feature"
+	"weida/broker/control/feature"
 )
 
 // A leader that starts from a snapshot must know that the queue remembers untraced digests, even if its node lags

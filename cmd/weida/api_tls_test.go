@@ -14,14 +14,14 @@ import (
 	"strings"
 	"testing"
 
+	"weida/broker/api/adminclient"
 	"weida/broker/client"
 	"weida/broker/endpoint"
 	"weida/cmd/weida/internal/dev"
 	"weida/cmd/weida/internal/exit"
 	"weida/cmd/weida/internal/nodefile"
 	"weida/fsync"
-	"weida/internal/admin/adminclient"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 // remoteRig is a cluster of three processes that have no loopback admin port.

@@ -11,12 +11,12 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"weida/broker/api/adminclient"
+	"weida/broker/api/wording"
 	"weida/broker/control"
 	"weida/cmd/weida/internal/apply"
 	"weida/cmd/weida/internal/exit"
 	"weida/cmd/weida/internal/manifest"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/wording"
 )
 
 func newApply() *cobra.Command {

@@ -8,10 +8,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"weida/broker/api/adminclient"
+	"weida/broker/api/wording"
 	"weida/cmd/weida/internal/backup"
 	"weida/cmd/weida/internal/remote"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/wording"
 )
 
 func newBackup() *cobra.Command {

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 // TestBackupAndRestoreExplain interrupts a backup that waits for a queue, and repeats a restore with --adapt.

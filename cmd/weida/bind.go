@@ -12,12 +12,12 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"weida/broker/api/adminclient"
+	"weida/broker/api/status"
+	"weida/broker/api/wording"
 	"weida/broker/control"
+	"weida/broker/wire/routing"
 	"weida/cmd/weida/internal/apply"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/status"
-	"weida/internal/admin/wording"
-	"weida/internal/protocol/routing"
 )
 
 func newBind() *cobra.Command {

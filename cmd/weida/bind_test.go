@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"weida/cmd/weida/internal/exit"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 // TestClientBindsWithItsOwnKey needs the api port, which the nodes of the scripts lack.

@@ -9,11 +9,11 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"weida/broker/api/adminclient"
+	"weida/broker/api/wording"
 	"weida/broker/control"
 	"weida/cmd/weida/internal/apply"
 	"weida/cmd/weida/internal/setup"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/wording"
 )
 
 func newClient() *cobra.Command {

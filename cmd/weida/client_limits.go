@@ -13,11 +13,11 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"weida/broker/api/adminclient"
+	"weida/broker/api/status"
+	"weida/broker/api/wording"
 	"weida/broker/control"
 	"weida/cmd/weida/internal/setup"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/status"
-	"weida/internal/admin/wording"
 )
 
 // limitsWord is the argument of `get` that lists the limits of clients.

@@ -8,12 +8,12 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"weida/broker/api/adminclient"
+	"weida/broker/api/wording"
 	"weida/broker/control"
 	"weida/cmd/weida/internal/apply"
 	"weida/cmd/weida/internal/passwords"
 	"weida/cmd/weida/internal/setup"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/wording"
 	"weida/internal/text/duration"
 	"weida/internal/text/timestamp"
 )

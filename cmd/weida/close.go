@@ -6,11 +6,11 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"weida/broker/api/adminclient"
+	"weida/broker/api/harm"
+	"weida/broker/api/status"
+	"weida/broker/api/wording"
 	"weida/broker/control"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/harm"
-	"weida/internal/admin/status"
-	"weida/internal/admin/wording"
 	"weida/internal/lists"
 )
 

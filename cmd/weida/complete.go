@@ -7,10 +7,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"weida/broker/api/adminclient"
+	"weida/broker/api/status"
 	"weida/broker/control"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/status"
-	"weida/internal/cluster/kinds"
+	"weida/broker/control/kinds"
 )
 
 // completeTimeout limits how long shell completion waits for names.

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 // A backup holds the original bodies, a restore compresses them again, and the log commands see the stored bytes.

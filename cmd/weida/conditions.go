@@ -7,8 +7,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"weida/broker/api/status"
 	"weida/cmd/weida/internal/messages"
-	"weida/internal/admin/status"
 )
 
 // searchFlags are the conditions of a search.

@@ -10,8 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"weida/broker/api/wording"
 	"weida/cmd/weida/internal/nodefile"
-	"weida/internal/admin/wording"
 	"weida/internal/host/asynclog"
 )
 

@@ -15,12 +15,12 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"weida/broker/api/adminclient"
 	"weida/broker/client"
 	"weida/cmd/weida/internal/dev"
 	"weida/cmd/weida/internal/exit"
 	"weida/cmd/weida/internal/nodefile"
-	"weida/internal/admin/adminclient"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 // consoleRig runs weida processes whose output nobody reads. Its context bounds a hang.

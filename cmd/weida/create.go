@@ -9,11 +9,11 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"weida/broker/api/adminclient"
+	"weida/broker/api/wording"
 	"weida/broker/control"
+	"weida/broker/wire/routing"
 	"weida/cmd/weida/internal/manifest"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/wording"
-	"weida/internal/protocol/routing"
 	"weida/internal/text/input"
 )
 

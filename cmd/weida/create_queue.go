@@ -9,9 +9,9 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"weida/broker/api/adminclient"
 	"weida/broker/control"
-	"weida/internal/admin/adminclient"
-	"weida/internal/cluster/policyfield"
+	"weida/broker/control/policyfield"
 )
 
 // queueFlags are the flags of `create` that only a queue takes.

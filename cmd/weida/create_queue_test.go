@@ -6,9 +6,9 @@ import (
 	"testing"
 	"text/tabwriter"
 
+	"weida/broker/api/adminclient"
 	"weida/broker/control"
-	"weida/internal/admin/adminclient"
-	"weida/internal/cluster/policyfield"
+	"weida/broker/control/policyfield"
 )
 
 // Each plain field gets from its flag into the spec, and from there into the output of describe.

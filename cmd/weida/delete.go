@@ -8,10 +8,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"weida/broker/api/adminclient"
 	"weida/broker/control"
+	"weida/broker/control/kinds"
 	"weida/cmd/weida/internal/apply"
-	"weida/internal/admin/adminclient"
-	"weida/internal/cluster/kinds"
 )
 
 func newDelete() *cobra.Command {

@@ -8,10 +8,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"weida/broker/api/adminclient"
+	"weida/broker/api/wording"
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/messages"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/wording"
 )
 
 // userDeletion is one run of `delete subscriptions` or `delete producers`.

@@ -15,14 +15,14 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"weida/broker/api/adminclient"
+	"weida/broker/api/status"
+	"weida/broker/api/wording"
 	"weida/broker/connector"
 	"weida/broker/control"
+	"weida/broker/control/kinds"
+	"weida/broker/control/policyfield"
 	"weida/cmd/weida/internal/remote"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/status"
-	"weida/internal/admin/wording"
-	"weida/internal/cluster/kinds"
-	"weida/internal/cluster/policyfield"
 )
 
 func newDescribe() *cobra.Command {

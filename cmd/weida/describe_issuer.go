@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
+	"weida/broker/api/wording"
 	"weida/broker/control"
-	"weida/internal/admin/wording"
 	"weida/internal/lists"
 )
 

@@ -5,9 +5,9 @@ import (
 	"testing"
 	"time"
 
+	"weida/broker/api/adminclient"
+	"weida/broker/api/status"
 	"weida/broker/control"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/status"
 )
 
 // describe shows the latest data-loss event first, and no such row for a queue without one.

@@ -14,13 +14,13 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"weida/broker/api/adminclient"
+	"weida/broker/api/wording"
 	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/apply"
 	"weida/cmd/weida/internal/dev"
 	"weida/cmd/weida/internal/nodefile"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/wording"
 )
 
 // devSetup holds the flags with which dev prepares a cluster for an application.

@@ -11,7 +11,7 @@ import (
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"weida/cmd/weida/internal/nodefile"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 func TestDevForAnApplication(t *testing.T) {

@@ -7,9 +7,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"weida/broker/api/wording"
 	"weida/cmd/weida/internal/apply"
 	"weida/cmd/weida/internal/exit"
-	"weida/internal/admin/wording"
 )
 
 func newDiff() *cobra.Command {

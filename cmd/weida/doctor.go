@@ -16,12 +16,12 @@ import (
 	"golang.org/x/sys/unix"
 
 	"weida/broker"
+	"weida/broker/api/adminclient"
+	"weida/broker/api/wording"
 	"weida/cmd/weida/doctor"
 	"weida/cmd/weida/internal/exit"
 	"weida/cmd/weida/internal/nodefile"
 	"weida/cmd/weida/internal/terminal"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/wording"
 	"weida/internal/host/certs"
 )
 

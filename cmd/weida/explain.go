@@ -7,8 +7,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"weida/broker/api/wording"
 	"weida/broker/wire"
-	"weida/internal/admin/wording"
 	"weida/internal/lists"
 	"weida/internal/text/spelling"
 )

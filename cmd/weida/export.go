@@ -7,11 +7,11 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"weida/broker/api/specset"
 	"weida/broker/control"
 	"weida/cmd/weida/internal/exit"
 	"weida/cmd/weida/internal/export"
 	"weida/cmd/weida/internal/manifest"
-	"weida/internal/admin/specset"
 )
 
 func newExport() *cobra.Command {

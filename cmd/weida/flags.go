@@ -13,9 +13,9 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"weida/broker/api/adminclient"
+	"weida/broker/api/wording"
 	"weida/cmd/weida/internal/remote"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/wording"
 	"weida/internal/text/duration"
 	"weida/internal/text/input"
 )

@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"weida/internal/admin/wording"
+	"weida/broker/api/wording"
 )
 
 // This file finds the flags of a command line that would have no effect.

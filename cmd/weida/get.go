@@ -15,13 +15,13 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"weida/broker/api/adminclient"
+	"weida/broker/api/status"
+	"weida/broker/api/wording"
 	"weida/broker/control"
+	"weida/broker/control/kinds"
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/exit"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/status"
-	"weida/internal/admin/wording"
-	"weida/internal/cluster/kinds"
 	"weida/internal/text/input/document"
 )
 

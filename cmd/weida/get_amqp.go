@@ -11,9 +11,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/status"
-	"weida/internal/admin/wording"
+	"weida/broker/api/adminclient"
+	"weida/broker/api/status"
+	"weida/broker/api/wording"
 )
 
 // amqpList describes how `get` lists the connections or the consumers of the AMQP listeners.

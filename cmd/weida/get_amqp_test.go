@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"weida/internal/admin/status"
+	"weida/broker/api/status"
 )
 
 func TestAMQPTablesQuoteWhatClientsSend(t *testing.T) {

@@ -11,13 +11,13 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"weida/broker/api/adminclient"
+	"weida/broker/api/status"
+	"weida/broker/api/wording"
 	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/apply"
 	"weida/cmd/weida/internal/remote"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/status"
-	"weida/internal/admin/wording"
 )
 
 // explainExchange adds a hint to the error for an unknown queue, if the name is that of an exchange.

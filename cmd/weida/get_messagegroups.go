@@ -10,10 +10,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"weida/broker/api/status"
+	"weida/broker/api/wording"
 	"weida/cmd/weida/internal/exit"
 	"weida/cmd/weida/internal/messages"
-	"weida/internal/admin/status"
-	"weida/internal/admin/wording"
 )
 
 const messageGroupsWord = "message-groups"

@@ -12,11 +12,11 @@ import (
 	"text/tabwriter"
 	"time"
 
+	"weida/broker/api/adminclient"
+	"weida/broker/api/status"
+	"weida/broker/api/wording"
 	"weida/broker/control"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/status"
-	"weida/internal/admin/wording"
-	"weida/internal/cluster/kinds"
+	"weida/broker/control/kinds"
 )
 
 // printTables prints one table per kind, each followed by its problems.

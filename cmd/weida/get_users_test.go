@@ -3,7 +3,7 @@ package main
 import (
 	"testing"
 
-	"weida/internal/admin/adminclient"
+	"weida/broker/api/adminclient"
 )
 
 func TestSubscriptionStates(t *testing.T) {

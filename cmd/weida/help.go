@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"weida/internal/admin/wording"
+	"weida/broker/api/wording"
 	"weida/internal/lists"
 	"weida/internal/text/spelling"
 )

@@ -17,11 +17,11 @@ import (
 	"testing"
 	"time"
 
+	"weida/broker/api/status"
 	"weida/broker/control"
 	"weida/cmd/weida/internal/exit"
-	"weida/internal/admin/status"
-	"weida/internal/testbed/testca"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/testca"
+	"weida/fuzz/testbed/tier"
 )
 
 // httpsFolder is a client's folder, as a program that uses HTTP reads it.

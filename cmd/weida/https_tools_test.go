@@ -18,10 +18,10 @@ import (
 	"testing"
 	"time"
 
+	"weida/fuzz/testbed"
+	"weida/fuzz/testbed/testca"
+	"weida/fuzz/testbed/tier"
 	"weida/internal/host/certs"
-	"weida/internal/testbed"
-	"weida/internal/testbed/testca"
-	"weida/internal/testbed/tier"
 )
 
 // verifier returns a command that trusts only the file roots, and prints the response to a GET with a token.

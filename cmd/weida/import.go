@@ -5,10 +5,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"weida/broker/api/adminclient"
 	"weida/broker/control"
+	"weida/broker/rabbit/definitions"
 	"weida/cmd/weida/internal/manifest"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/definitions"
 	"weida/internal/lists"
 )
 

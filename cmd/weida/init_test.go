@@ -14,7 +14,7 @@ import (
 	"weida/cmd/weida/internal/exit"
 	"weida/cmd/weida/internal/nodefile"
 	"weida/cmd/weida/internal/setup"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 func TestInitWritesEverythingOrNothing(t *testing.T) {

@@ -8,9 +8,9 @@ import (
 	"strings"
 	"testing"
 
+	"weida/broker/api/adminclient"
 	"weida/cmd/weida/internal/exit"
-	"weida/internal/admin/adminclient"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 // probe gets a path from a node's monitor port.

@@ -8,10 +8,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"weida/broker/api/wording"
 	"weida/broker/endpoint"
 	"weida/cmd/weida/internal/nodefile"
 	"weida/cmd/weida/internal/setup"
-	"weida/internal/admin/wording"
 )
 
 func newKey() *cobra.Command {

@@ -8,9 +8,9 @@ import (
 	"testing"
 
 	"weida/broker/control"
+	"weida/broker/control/kinds"
 	"weida/cmd/weida/internal/exit"
 	"weida/cmd/weida/internal/manifest"
-	"weida/internal/cluster/kinds"
 )
 
 // exampleOf returns the mutation that creates a kind's example.

@@ -10,9 +10,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"weida/broker/api/wording"
 	"weida/cmd/weida/internal/exit"
 	"weida/fsync"
-	"weida/internal/admin/wording"
 	"weida/internal/lists"
 	"weida/segment"
 	"weida/wal"

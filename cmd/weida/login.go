@@ -7,8 +7,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"weida/broker/api/wording"
 	"weida/cmd/weida/internal/login"
-	"weida/internal/admin/wording"
 )
 
 func newLogin() *cobra.Command {

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"weida/cmd/weida/internal/exit"
-	"weida/internal/testbed/issuer"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/issuer"
+	"weida/fuzz/testbed/tier"
 )
 
 // A login serves the commands of the admin API. The others say that they need a key, and the manual lists them.

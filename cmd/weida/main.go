@@ -16,9 +16,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"weida/broker/api/wording"
 	"weida/broker/endpoint"
 	"weida/cmd/weida/internal/exit"
-	"weida/internal/admin/wording"
 )
 
 func main() {

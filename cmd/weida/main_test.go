@@ -18,8 +18,8 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 	"golang.org/x/sys/unix"
 
+	"weida/fuzz/testbed/tier"
 	"weida/internal/host/mount"
-	"weida/internal/testbed/tier"
 	"weida/raftstore"
 	"weida/wal"
 )

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"weida/cmd/weida/internal/exit"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 const repositoryRoot = "../.."

@@ -8,13 +8,13 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"weida/broker/api/adminclient"
+	"weida/broker/api/status"
+	"weida/broker/api/wording"
 	"weida/broker/control"
 	"weida/cmd/weida/internal/exit"
 	"weida/cmd/weida/internal/maintenance"
 	"weida/cmd/weida/internal/setup"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/status"
-	"weida/internal/admin/wording"
 )
 
 func newNode() *cobra.Command {

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 func TestNodeAddSaysThatTheNodeLacksAMQP(t *testing.T) {

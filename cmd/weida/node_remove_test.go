@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"weida/cmd/weida/internal/exit"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 // The removed node is the one that the command asks first.

@@ -9,9 +9,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/status"
-	"weida/internal/admin/wording"
+	"weida/broker/api/adminclient"
+	"weida/broker/api/status"
+	"weida/broker/api/wording"
 )
 
 func newCluster() *cobra.Command {

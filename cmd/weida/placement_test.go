@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
+	"weida/broker/api/status"
 	"weida/cmd/weida/internal/nodefile"
-	"weida/internal/admin/status"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 // An operator's commands, from a new cluster with zones to a repair.

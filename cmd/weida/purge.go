@@ -7,11 +7,11 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"weida/broker/api/status"
+	"weida/broker/api/wording"
 	"weida/broker/control"
 	"weida/cmd/weida/internal/messages"
 	"weida/cmd/weida/internal/terminal"
-	"weida/internal/admin/status"
-	"weida/internal/admin/wording"
 )
 
 func newPurge() *cobra.Command {

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"weida/cmd/weida/internal/exit"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 func TestAcknowledgeLoss(t *testing.T) {

@@ -15,11 +15,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"weida/broker"
+	"weida/broker/api/status"
+	"weida/broker/api/wording"
 	"weida/cmd/weida/internal/exit"
 	"weida/cmd/weida/internal/maintenance"
 	"weida/cmd/weida/internal/terminal"
-	"weida/internal/admin/status"
-	"weida/internal/admin/wording"
 )
 
 // recoverFlags are the flags of quorum recover.

@@ -14,11 +14,11 @@ import (
 	"testing"
 
 	"weida/broker"
+	"weida/broker/api/status"
+	"weida/broker/api/wording"
 	"weida/broker/control"
 	"weida/cmd/weida/internal/exit"
-	"weida/internal/admin/status"
-	"weida/internal/admin/wording"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 // disaster is a cluster of real processes that a test damages and recovers.

@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"weida/broker/api/status"
 	"weida/broker/wire"
-	"weida/internal/admin/status"
 )
 
 // A stalled follower lags by no entries, and by the whole time it has been silent.

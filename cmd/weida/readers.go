@@ -11,13 +11,13 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"weida/broker/api/status"
+	"weida/broker/api/wording"
 	"weida/broker/client"
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/exit"
 	"weida/cmd/weida/internal/messages"
 	"weida/cmd/weida/internal/remote"
-	"weida/internal/admin/status"
-	"weida/internal/admin/wording"
 )
 
 func isReaderWord(word string) bool { return word == "reader" || word == "readers" }

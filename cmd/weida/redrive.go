@@ -10,14 +10,14 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"weida/broker/api/adminclient"
+	"weida/broker/api/capacity"
+	"weida/broker/api/status"
+	"weida/broker/api/wording"
 	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/maintenance"
 	"weida/cmd/weida/internal/messages"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/status"
-	"weida/internal/admin/wording"
-	"weida/internal/cluster/capacity"
 )
 
 // skipReasons explain why a redrive leaves a message where it is.

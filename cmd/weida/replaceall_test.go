@@ -9,12 +9,12 @@ import (
 	"testing"
 	"time"
 
+	"weida/broker/api/adminclient"
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/exit"
-	"weida/internal/admin/adminclient"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 // Each node is replaced by one with the same address and a new key. No context file is edited. A worker and an idle

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"testing"
 
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 // A replay into its own stream is killed several times, and then the stream's leader is.

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"weida/cmd/weida/internal/exit"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 func TestClientFolderAfterARestore(t *testing.T) {

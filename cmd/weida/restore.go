@@ -9,9 +9,9 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"weida/broker/api/status"
 	"weida/cmd/weida/internal/backup"
 	"weida/cmd/weida/internal/remote"
-	"weida/internal/admin/status"
 )
 
 func newRestore() *cobra.Command {

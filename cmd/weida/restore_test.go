@@ -10,7 +10,7 @@ import (
 
 	"weida/broker/control"
 	"weida/cmd/weida/internal/exit"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 // restoreSite has two clusters of one node. Commands go to the first, unless they end in onTarget.

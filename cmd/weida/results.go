@@ -8,11 +8,11 @@ import (
 	"io"
 	"os"
 
+	"weida/broker/api/adminclient"
+	"weida/broker/api/wording"
 	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/exit"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/wording"
 )
 
 // resultPrinter prints the result for each resource and tracks the worst exit status.

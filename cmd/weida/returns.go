@@ -7,9 +7,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/harm"
-	"weida/internal/admin/status"
+	"weida/broker/api/adminclient"
+	"weida/broker/api/harm"
+	"weida/broker/api/status"
 )
 
 // returnsTimeout bounds the requests of judgeReturns. A client that may unsubscribe need not have the admin API.

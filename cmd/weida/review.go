@@ -8,13 +8,13 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"weida/broker/api/adminclient"
+	"weida/broker/api/harm"
+	"weida/broker/api/status"
+	"weida/broker/api/wording"
 	"weida/broker/control"
 	"weida/cmd/weida/internal/apply"
 	"weida/cmd/weida/internal/terminal"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/harm"
-	"weida/internal/admin/status"
-	"weida/internal/admin/wording"
 )
 
 // This file gets the user's consent to what a command would destroy or weaken.

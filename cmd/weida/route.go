@@ -7,11 +7,11 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"weida/broker/api/adminclient"
+	"weida/broker/api/status"
+	"weida/broker/api/wording"
 	"weida/broker/control"
 	"weida/broker/wire"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/status"
-	"weida/internal/admin/wording"
 )
 
 func newRoute() *cobra.Command {

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 // singleNode returns a stopped node whose file is node.yaml, and whose data directory is data.

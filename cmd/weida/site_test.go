@@ -15,7 +15,7 @@ import (
 
 	"weida/broker/endpoint"
 	"weida/cmd/weida/internal/exit"
-	"weida/internal/testbed"
+	"weida/fuzz/testbed"
 )
 
 // node is `weida serve` or `weida dev`, started any number of times one after another.

@@ -5,8 +5,8 @@ import (
 	"io"
 	"time"
 
-	"weida/internal/admin/status"
-	"weida/internal/admin/wording"
+	"weida/broker/api/status"
+	"weida/broker/api/wording"
 )
 
 // progressEvery is the least time before each line of progress.

@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"weida/broker/api/status"
 	"weida/broker/control"
-	"weida/internal/admin/status"
 )
 
 // oneNode is a healthy cluster of one node.

@@ -7,9 +7,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"weida/broker/api/wording"
 	"weida/broker/control"
 	"weida/cmd/weida/internal/setup"
-	"weida/internal/admin/wording"
 )
 
 func newTLS() *cobra.Command {

@@ -11,10 +11,10 @@ import (
 	"syscall"
 	"testing"
 
+	"weida/broker/api/adminclient"
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/exit"
-	"weida/internal/admin/adminclient"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 // startUI runs `weida ui` in a directory, and returns a client with the printed address and secret. stop interrupts it.

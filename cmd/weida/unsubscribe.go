@@ -6,10 +6,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"weida/broker/api/wording"
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/cmd/weida/internal/messages"
-	"weida/internal/admin/wording"
 )
 
 func newUnsubscribe() *cobra.Command {

@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"weida/internal/admin/status"
+	"weida/broker/api/status"
 	"weida/segment"
 )
 

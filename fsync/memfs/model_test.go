@@ -11,7 +11,7 @@ import (
 
 	"weida/fsync"
 	"weida/fsync/memfs"
-	"weida/internal/testbed/testseed"
+	"weida/fuzz/testbed/testseed"
 )
 
 // runs is how many random histories a test plays: def, or WEIDA_RUNS.

@@ -13,10 +13,10 @@ import (
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/status"
-	"weida/internal/testbed"
-	"weida/internal/testbed/tier"
+	"weida/broker/api/adminclient"
+	"weida/broker/api/status"
+	"weida/fuzz/testbed"
+	"weida/fuzz/testbed/tier"
 )
 
 // The node of an idle AMQP consumer is killed. The queue's leader ends that consumer's stream before the idle timeout,

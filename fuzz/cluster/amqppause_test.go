@@ -8,11 +8,11 @@ import (
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
+	"weida/broker/api/status"
 	"weida/broker/control"
 	"weida/fuzz/powercut"
-	"weida/internal/admin/status"
-	"weida/internal/testbed"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed"
+	"weida/fuzz/testbed/tier"
 )
 
 // A worker misses the heartbeats of its node, and drops the connection. Its job has one attempt.

@@ -18,11 +18,11 @@ import (
 	"testing"
 	"time"
 
+	"weida/broker/api/status"
 	"weida/broker/client"
 	"weida/broker/wire"
-	"weida/internal/admin/status"
-	"weida/internal/testbed"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed"
+	"weida/fuzz/testbed/tier"
 )
 
 // program is a process whose output the test reads line by line. It blocks while the test does not read.

@@ -8,9 +8,9 @@ import (
 	"path/filepath"
 	"testing"
 
+	"weida/broker/api/adminclient"
 	"weida/broker/control"
-	"weida/internal/admin/adminclient"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 // The majority of the control group is killed: a connector that runs goes on with what it was told last, and so it does

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"weida/broker/wire"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 // Under load, a node is killed and restarted with a corrupt log or a missing directory: the queue's leader, a follower,

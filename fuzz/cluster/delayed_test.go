@@ -13,11 +13,11 @@ import (
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
+	"weida/broker/api/status"
+	"weida/broker/wire/routing"
 	"weida/fuzz/powercut"
-	"weida/internal/admin/status"
-	"weida/internal/protocol/routing"
-	"weida/internal/testbed"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed"
+	"weida/fuzz/testbed/tier"
 )
 
 var (

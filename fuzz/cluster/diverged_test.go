@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"weida/broker/control"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 // The leader is killed right after it confirmed a burst. The one follower that has the burst is restored from an older

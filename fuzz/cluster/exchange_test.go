@@ -7,10 +7,10 @@ import (
 	"slices"
 	"time"
 
+	"weida/broker/api/adminclient"
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
-	"weida/internal/admin/adminclient"
 )
 
 // addExchangePublisher binds queues to an exchange, and publishes short jobs of mixed priority to it with a producer

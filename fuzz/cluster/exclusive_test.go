@@ -12,13 +12,13 @@ import (
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
+	"weida/broker/api/status"
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/fuzz/powercut"
-	"weida/internal/admin/status"
-	"weida/internal/testbed"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed"
+	"weida/fuzz/testbed/tier"
 )
 
 // The node of an exclusive queue is killed and starts at once. The queue then counts as unbound: every message to its

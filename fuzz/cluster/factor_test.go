@@ -14,7 +14,7 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/wire"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 // A queue goes from three replicas to one and back under continuous load. No message is lost, duplicated or refused.

@@ -16,12 +16,12 @@ import (
 	"testing"
 	"time"
 
+	"weida/broker/api/status"
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/fuzz/internal/load"
-	"weida/internal/admin/status"
-	"weida/internal/testbed"
+	"weida/fuzz/testbed"
 )
 
 // job is the body of a message whose handler takes a known time.

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"weida/broker/client"
-	"weida/internal/testbed/driver"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/driver"
+	"weida/fuzz/testbed/tier"
 )
 
 // TestMaintenanceOfPackages is TestMaintenance with the workers and publishers of the Python and JavaScript packages.

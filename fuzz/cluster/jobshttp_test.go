@@ -14,10 +14,10 @@ import (
 	"sync/atomic"
 	"time"
 
+	"weida/broker/api/adminclient"
 	"weida/broker/client"
 	"weida/broker/control"
-	"weida/internal/admin/adminclient"
-	"weida/internal/testbed"
+	"weida/fuzz/testbed"
 )
 
 // httpPool lists the nodes' HTTP addresses, as a name server would. It does not know which of them run.

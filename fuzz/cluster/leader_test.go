@@ -7,7 +7,7 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/wire"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 // The leader is killed in the middle of publishes: every message ends as ok, and is there once and in order, on as

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 // A leader is killed while workers of each kind run jobs. No job starts again, and each accept

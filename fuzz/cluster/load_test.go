@@ -13,12 +13,12 @@ import (
 	"testing"
 	"time"
 
+	"weida/broker/api/status"
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
-	"weida/internal/admin/status"
-	"weida/internal/testbed/tier"
-	"weida/internal/testbed/usage"
+	"weida/fuzz/testbed/tier"
+	"weida/fuzz/testbed/usage"
 )
 
 // electionMax is how long a group may lack a leader after a restart. Only a long run checks it, because a slow machine

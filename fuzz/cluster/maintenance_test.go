@@ -16,8 +16,8 @@ import (
 	"weida/broker/control"
 	"weida/fuzz/internal/load"
 	"weida/fuzz/powercut"
-	"weida/internal/testbed"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed"
+	"weida/fuzz/testbed/tier"
 )
 
 var (

@@ -14,7 +14,7 @@ import (
 	"weida/broker/wire"
 	"weida/fuzz/internal/history"
 	"weida/fuzz/internal/load"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 // With one of three nodes dead, a publish that asks for three replicas is committed below request, and one that asks

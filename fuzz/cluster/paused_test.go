@@ -7,10 +7,10 @@ import (
 	"fmt"
 	"testing"
 
+	"weida/broker/api/status"
 	"weida/broker/wire"
 	"weida/fuzz/internal/history"
-	"weida/internal/admin/status"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 // Two nodes are paused while the third loses power and restarts. Then one is paused while another loses power. This

@@ -18,9 +18,9 @@ import (
 	"weida/broker/wire"
 	"weida/fuzz/internal/history"
 	"weida/fuzz/powercut"
-	"weida/internal/testbed"
-	"weida/internal/testbed/testseed"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed"
+	"weida/fuzz/testbed/testseed"
+	"weida/fuzz/testbed/tier"
 )
 
 // needPowerCuts skips a test unless power cuts are possible.

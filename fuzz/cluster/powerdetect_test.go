@@ -10,8 +10,8 @@ import (
 	"weida/broker/wire"
 	"weida/fuzz/internal/mutant"
 	"weida/fuzz/powercut"
-	"weida/internal/testbed"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed"
+	"weida/fuzz/testbed/tier"
 )
 
 // Nodes that confirm before the flush lose messages on every disk, and a few power cuts detect that. This shows that

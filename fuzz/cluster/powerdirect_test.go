@@ -9,8 +9,8 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/wire"
-	"weida/internal/testbed"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed"
+	"weida/fuzz/testbed/tier"
 )
 
 // directWrites returns the smallest count of direct writes among the nodes. A node that does not answer counts zero.

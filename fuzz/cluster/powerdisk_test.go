@@ -12,7 +12,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/fuzz/internal/history"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 // awaitDiskState waits until the cluster reports a node's disk in a state.

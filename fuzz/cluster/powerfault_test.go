@@ -14,8 +14,8 @@ import (
 	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/fuzz/powercut"
-	"weida/internal/testbed"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed"
+	"weida/fuzz/testbed/tier"
 )
 
 // diskFault is a fault of the disk of a queue's leader, in a cluster of three.

@@ -14,8 +14,8 @@ import (
 	"weida/broker/control"
 	"weida/fuzz/internal/mutant"
 	"weida/fuzz/internal/readers"
-	"weida/internal/testbed"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed"
+	"weida/fuzz/testbed/tier"
 )
 
 // cutUnderReaders cuts the power of all nodes so many times, while queues with history are written and read. It goes on

@@ -14,9 +14,9 @@ import (
 	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/fuzz/powercut"
-	"weida/internal/testbed"
-	"weida/internal/testbed/testseed"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed"
+	"weida/fuzz/testbed/testseed"
+	"weida/fuzz/testbed/tier"
 )
 
 // cutsOfOneSet is after how many cuts the queues are replaced, because each cut reads all their entries.

@@ -17,8 +17,8 @@ import (
 	"weida/broker/wire"
 	"weida/fuzz/internal/history"
 	"weida/fuzz/powercut"
-	"weida/internal/testbed"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed"
+	"weida/fuzz/testbed/tier"
 )
 
 const (

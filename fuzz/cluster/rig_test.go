@@ -13,11 +13,11 @@ import (
 	"testing"
 	"time"
 
+	"weida/broker/api/adminclient"
 	"weida/broker/client"
 	"weida/fuzz/powercut"
-	"weida/internal/admin/adminclient"
-	"weida/internal/testbed"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed"
+	"weida/fuzz/testbed/tier"
 )
 
 // testTimeout detects a hung test, and hang a hung step. They are not performance limits.

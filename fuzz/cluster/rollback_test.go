@@ -12,10 +12,10 @@ import (
 	"testing"
 	"time"
 
+	"weida/broker/api/status"
 	"weida/broker/control"
 	"weida/broker/wire"
-	"weida/internal/admin/status"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 // copyOf copies a node's data directory, and returns a function that puts the copy back.

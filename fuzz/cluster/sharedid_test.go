@@ -18,7 +18,7 @@ import (
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/fuzz/internal/history"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 // pubProcess is one `weida pub` with the producer id svc. It publishes the lines that the test feeds it.

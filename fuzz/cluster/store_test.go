@@ -16,14 +16,14 @@ import (
 	"testing"
 	"time"
 
+	"weida/broker/api/status"
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/fuzz/internal/load"
 	"weida/fuzz/powercut"
-	"weida/internal/admin/status"
-	"weida/internal/testbed"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed"
+	"weida/fuzz/testbed/tier"
 	"weida/segment"
 )
 

@@ -9,11 +9,11 @@ import (
 	"testing"
 	"time"
 
+	"weida/broker/api/status"
 	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/fuzz/internal/history"
-	"weida/internal/admin/status"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 // One node at a time loses power under load, a queue's leader and a follower in turn. The node recovers its written

@@ -11,8 +11,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/rabbitmq/amqp091-go"
 
+	"weida/broker/api/status"
 	amqpledger "weida/fuzz/internal/ledger"
-	"weida/internal/admin/status"
 )
 
 // The names that the AMQP load declares.

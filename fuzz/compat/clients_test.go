@@ -11,7 +11,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"weida/broker/control"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 // TestClientsAcrossVersions runs the latest release's clients against today's nodes, and today's against its nodes: the

@@ -8,9 +8,9 @@ import (
 	"strings"
 	"time"
 
+	"weida/broker/api/status"
 	"weida/broker/client"
 	"weida/broker/wire"
-	"weida/internal/admin/status"
 )
 
 // exitRefused is the exit status of a command that the cluster has refused.

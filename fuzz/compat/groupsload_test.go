@@ -4,9 +4,9 @@ import (
 	"errors"
 	"slices"
 
+	"weida/broker/api/status"
 	"weida/broker/client"
 	"weida/broker/wire"
-	"weida/internal/admin/status"
 )
 
 const (

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"weida/broker/control"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 // TestHoldAndReturn runs all nodes on today's binary under load, with the version held, and then returns them to the

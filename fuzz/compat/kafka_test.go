@@ -10,8 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"weida/internal/admin/status"
-	"weida/internal/testbed/tier"
+	"weida/broker/api/status"
+	"weida/fuzz/testbed/tier"
 )
 
 // TestKafkaSourceAcrossUpgrade replaces the binary of a node that reads a topic. The source keeps its position under

@@ -13,10 +13,10 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"weida/broker/api/status"
 	"weida/broker/client"
 	"weida/broker/control"
-	"weida/internal/admin/status"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 // checkWithDeadMember starts all nodes of a fixture but the last. They reach the version of the latest release without

@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"weida/broker/control"
-	"weida/internal/testbed/driver"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/driver"
+	"weida/fuzz/testbed/tier"
 )
 
 // Today's Python and JavaScript packages work on the api port of a released cluster.

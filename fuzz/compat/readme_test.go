@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 var firstShellLine = regexp.MustCompile("(?m)^```sh\n(.+)$")

@@ -12,7 +12,7 @@ import (
 	"sync"
 	"testing"
 
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 // releases are the commits that today's code must stay compatible with, oldest first. To record another, add it here

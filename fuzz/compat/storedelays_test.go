@@ -15,11 +15,11 @@ import (
 
 	"github.com/rabbitmq/amqp091-go"
 
+	"weida/broker/api/status"
 	"weida/broker/control"
 	"weida/broker/endpoint"
-	"weida/internal/admin/status"
-	"weida/internal/testbed"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed"
+	"weida/fuzz/testbed/tier"
 )
 
 const delaysFile = "delays.tar.zst"

@@ -11,10 +11,10 @@ import (
 	"strings"
 	"testing"
 
+	"weida/broker/api/status"
 	"weida/broker/client"
 	"weida/broker/control"
-	"weida/internal/admin/status"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 const groupsFile = "groups.tar.zst"

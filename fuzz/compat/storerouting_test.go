@@ -17,11 +17,11 @@ import (
 
 	"github.com/rabbitmq/amqp091-go"
 
+	"weida/broker/api/status"
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
-	"weida/internal/admin/status"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 const routingFile = "routing.tar.zst"

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"weida/broker/control"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 const teamsFile = "teams.tar.zst"

@@ -9,11 +9,11 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"weida/broker/api/status"
 	"weida/broker/client"
 	"weida/broker/wire"
 	"weida/fsync"
-	"weida/internal/admin/status"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 const (

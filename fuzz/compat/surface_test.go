@@ -10,7 +10,7 @@ import (
 
 	"go.yaml.in/yaml/v4"
 
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 const surfaceFile = "surface.txt"

@@ -11,7 +11,7 @@ import (
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 // bulkProducer is the producer id of the messages that are large enough to cause a snapshot.

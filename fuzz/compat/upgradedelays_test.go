@@ -9,10 +9,10 @@ import (
 
 	"github.com/rabbitmq/amqp091-go"
 
+	"weida/broker/api/status"
 	"weida/broker/control"
 	amqpledger "weida/fuzz/internal/ledger"
-	"weida/internal/admin/status"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 const (

@@ -11,7 +11,7 @@ import (
 
 	"weida/broker/control"
 	amqpledger "weida/fuzz/internal/ledger"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 const (

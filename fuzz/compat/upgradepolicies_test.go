@@ -16,9 +16,9 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/endpoint"
+	"weida/fuzz/testbed/tier"
 	"weida/internal/host/wait"
 	"weida/internal/lists"
-	"weida/internal/testbed/tier"
 )
 
 // importedDefinitions are for the virtual host /. The host shop gets stored policies.

@@ -11,10 +11,10 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"weida/broker/api/adminclient"
 	"weida/broker/control"
 	"weida/fuzz/internal/ledger"
-	"weida/internal/admin/adminclient"
-	"weida/internal/testbed"
+	"weida/fuzz/testbed"
 )
 
 const (

@@ -10,7 +10,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"weida/internal/testbed"
+	"weida/fuzz/testbed"
 )
 
 // amqpDialer makes the connections of one application. It connects on a node's loopback interface, so a partition

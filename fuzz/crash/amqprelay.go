@@ -13,7 +13,7 @@ import (
 
 	"weida/broker/control"
 	"weida/fuzz/internal/ledger"
-	"weida/internal/testbed"
+	"weida/fuzz/testbed"
 )
 
 // Producers publish to relaySource in transactions. Workers move its messages to relayTarget, each with a publish and

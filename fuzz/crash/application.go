@@ -14,7 +14,7 @@ import (
 	"weida/broker/client"
 	"weida/broker/wire"
 	"weida/fuzz/internal/load"
-	"weida/internal/testbed"
+	"weida/fuzz/testbed"
 )
 
 // application is what the AMQP loads have in common: their connections and their goroutines.

@@ -36,7 +36,7 @@ var patches = map[string]mutant.Patch{
 		New: "&& s.ready() > 0",
 	},
 	"lever-move": { // a move removes its messages, and stores none
-		Package: "weida/broker/internal/operations", File: "selection.go", Old: "if r.To != 0 {", New: "if false {",
+		Package: "weida/broker/operations", File: "selection.go", Old: "if r.To != 0 {", New: "if false {",
 	},
 	"history-body": mutant.OtherBody,
 	"history-gap":  mutant.SilentGap,

@@ -9,7 +9,7 @@ import (
 	"weida/broker/wire"
 	"weida/fuzz/internal/history"
 	"weida/fuzz/internal/load"
-	"weida/internal/testbed"
+	"weida/fuzz/testbed"
 )
 
 // codecs are those of the compressed slots, by their number modulo 20. Each codec has a steady, a moved, a recreated

@@ -6,8 +6,8 @@ import (
 
 	"weida/fuzz/internal/history"
 	"weida/fuzz/powercut"
-	"weida/internal/testbed/testseed"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/testseed"
+	"weida/fuzz/testbed/tier"
 )
 
 // Disks that ignore flushes lose confirmed messages in a power cut of all nodes. The run must report that.

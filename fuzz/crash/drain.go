@@ -9,13 +9,13 @@ import (
 	"sync"
 	"time"
 
+	"weida/broker/api/status"
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/fuzz/internal/history"
 	"weida/fuzz/internal/load"
-	"weida/internal/admin/status"
-	"weida/internal/testbed"
+	"weida/fuzz/testbed"
 )
 
 // recover ends every fault, starts every node, and waits until each is ready or has failed to start.

@@ -16,8 +16,8 @@ import (
 
 	"weida/broker/control"
 	"weida/fuzz/internal/history"
+	"weida/fuzz/testbed"
 	"weida/internal/lists"
-	"weida/internal/testbed"
 )
 
 // node is one node with its disk. Only the goroutine of the process lane uses the fields before mu.

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"weida/internal/testbed"
+	"weida/fuzz/testbed"
 )
 
 // scrubEvery is the nodes' scrub interval when bits are flipped. It is short because a run is.

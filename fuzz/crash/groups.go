@@ -13,7 +13,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"weida/broker/control"
-	"weida/internal/testbed"
+	"weida/fuzz/testbed"
 )
 
 // groupQueues are the queues with message groups, and the concurrency of each.

@@ -9,9 +9,9 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"weida/broker/api/adminclient"
 	"weida/broker/control"
-	"weida/internal/admin/adminclient"
-	"weida/internal/testbed"
+	"weida/fuzz/testbed"
 )
 
 // bindingState is what happens to the jobs with changingKey.

@@ -8,8 +8,8 @@ import (
 	"sync"
 	"text/tabwriter"
 
+	"weida/broker/api/status"
 	"weida/fuzz/internal/ledger"
-	"weida/internal/admin/status"
 	"weida/internal/lists"
 )
 

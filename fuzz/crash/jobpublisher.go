@@ -7,7 +7,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"weida/internal/testbed"
+	"weida/fuzz/testbed"
 )
 
 // jobPublisher publishes jobs on a channel, and records their answers.

@@ -12,10 +12,10 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"weida/broker/api/status"
 	"weida/broker/client"
 	"weida/broker/wire"
-	"weida/internal/admin/status"
-	"weida/internal/testbed"
+	"weida/fuzz/testbed"
 )
 
 // jobShare sets the rate of the jobs: one for every jobShare messages of --rate.

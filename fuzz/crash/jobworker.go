@@ -9,7 +9,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"weida/fuzz/internal/ledger"
-	"weida/internal/testbed"
+	"weida/fuzz/testbed"
 )
 
 // jobHoldMax is how long a worker may keep a job, so that faults meet open deliveries.

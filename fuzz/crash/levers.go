@@ -10,11 +10,11 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"weida/broker/api/adminclient"
+	"weida/broker/api/status"
 	"weida/broker/control"
 	"weida/broker/wire"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/status"
-	"weida/internal/testbed"
+	"weida/fuzz/testbed"
 )
 
 const (

@@ -17,8 +17,8 @@ import (
 
 	"weida/fuzz/internal/history"
 	"weida/fuzz/internal/mutant"
+	"weida/fuzz/testbed"
 	"weida/internal/lists"
-	"weida/internal/testbed"
 )
 
 func main() {

@@ -14,7 +14,7 @@ import (
 	"sync"
 	"syscall"
 
-	"weida/internal/testbed"
+	"weida/fuzz/testbed"
 
 	"golang.org/x/sys/unix"
 )

@@ -7,12 +7,12 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"weida/broker/api/adminclient"
+	"weida/broker/api/status"
 	"weida/broker/control"
 	"weida/broker/endpoint"
 	"weida/fuzz/internal/history"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/status"
-	"weida/internal/testbed"
+	"weida/fuzz/testbed"
 )
 
 // operator creates, moves, deletes and recreates queues, and transfers leadership. With more than three nodes it

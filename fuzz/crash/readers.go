@@ -9,7 +9,7 @@ import (
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/fuzz/internal/readers"
-	"weida/internal/testbed"
+	"weida/fuzz/testbed"
 )
 
 // readerLoad is the load on the queues with history.

@@ -5,8 +5,8 @@ import (
 	"math"
 	"strings"
 
+	"weida/fuzz/testbed"
 	"weida/internal/lists"
-	"weida/internal/testbed"
 )
 
 // redoNodes returns the nodes that have the setting redo.

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"weida/broker/api/status"
 	"weida/fuzz/internal/history"
-	"weida/internal/admin/status"
 )
 
 // sample is the cumulative counts at one time.

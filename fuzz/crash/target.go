@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"weida/broker/client"
-	"weida/internal/testbed"
+	"weida/fuzz/testbed"
 )
 
 // prefix starts the names of the queues that a run creates in a --target cluster.

@@ -5,12 +5,12 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"weida/broker/api/adminclient"
 	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/fuzz/internal/history"
 	"weida/fuzz/internal/load"
-	"weida/internal/admin/adminclient"
-	"weida/internal/testbed"
+	"weida/fuzz/testbed"
 )
 
 // withWritten reports whether a run has written queues. The faults of a --target cluster are unknown, so no loss there

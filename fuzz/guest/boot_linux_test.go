@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 // disk is one file system of the guest.

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"weida/internal/testbed"
+	"weida/fuzz/testbed"
 )
 
 // adminHost sends the requests of a foreign web page and of DNS rebinding.

@@ -17,8 +17,8 @@ import (
 	"weida/broker/endpoint"
 	"weida/broker/wire"
 	"weida/fsync"
+	"weida/fuzz/testbed"
 	"weida/internal/host/wait"
-	"weida/internal/testbed"
 )
 
 // orderEnv names the variable that makes this program an attacker. Its value is an order in JSON.

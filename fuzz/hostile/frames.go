@@ -9,7 +9,7 @@ import (
 
 	"weida/broker/endpoint"
 	"weida/broker/wire"
-	"weida/internal/testbed"
+	"weida/fuzz/testbed"
 )
 
 const giant = 1<<62 - 1 // the largest number of the wire

@@ -8,7 +8,7 @@ import (
 	"weida/broker/client"
 	"weida/broker/endpoint"
 	"weida/broker/wire"
-	"weida/internal/testbed/latency"
+	"weida/fuzz/testbed/latency"
 )
 
 const (

@@ -13,7 +13,7 @@ import (
 
 	"weida/broker/endpoint"
 	"weida/broker/wire"
-	"weida/internal/testbed"
+	"weida/fuzz/testbed"
 )
 
 // retryOnlySocket drops all incoming packets except QUIC Retry. Once mute is set, it sends nothing.

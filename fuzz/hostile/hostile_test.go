@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"weida/internal/testbed"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed"
+	"weida/fuzz/testbed/tier"
 )
 
 // nodes are attacked at a time.

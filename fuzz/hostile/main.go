@@ -11,8 +11,8 @@ import (
 	"strings"
 	"time"
 
+	"weida/fuzz/testbed"
 	"weida/internal/lists"
-	"weida/internal/testbed"
 )
 
 func main() {

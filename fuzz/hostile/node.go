@@ -7,12 +7,12 @@ import (
 	"path/filepath"
 	"time"
 
+	"weida/broker/api/adminclient"
 	"weida/broker/control"
 	"weida/broker/endpoint"
 	"weida/broker/wire"
 	"weida/fuzz/internal/load"
-	"weida/internal/admin/adminclient"
-	"weida/internal/testbed"
+	"weida/fuzz/testbed"
 )
 
 // node is the process under attack. The good client uses the cluster's admin key, and attackers a key with the role

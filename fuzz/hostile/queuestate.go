@@ -11,7 +11,7 @@ import (
 	"weida/broker/endpoint"
 	"weida/broker/queue"
 	"weida/broker/wire"
-	"weida/internal/testbed"
+	"weida/fuzz/testbed"
 )
 
 // crowdProducers registers producers up to the limit, and keeps trying.

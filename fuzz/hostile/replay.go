@@ -7,7 +7,7 @@ import (
 
 	"weida/broker/endpoint"
 	"weida/broker/wire"
-	"weida/internal/testbed"
+	"weida/fuzz/testbed"
 )
 
 // relay forwards datagrams between a client and the node, and records the client's.

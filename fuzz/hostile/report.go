@@ -11,8 +11,8 @@ import (
 	"text/tabwriter"
 	"time"
 
+	"weida/fuzz/testbed/latency"
 	"weida/internal/lists"
-	"weida/internal/testbed/latency"
 )
 
 // report writes the report. It returns errFound if that lists a problem.

@@ -17,8 +17,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"weida/internal/admin/adminclient"
-	"weida/internal/testbed"
+	"weida/broker/api/adminclient"
+	"weida/fuzz/testbed"
 )
 
 // options configure a run. Their flags are in main.go.

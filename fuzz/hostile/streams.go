@@ -7,7 +7,7 @@ import (
 
 	"weida/broker/endpoint"
 	"weida/broker/wire"
-	"weida/internal/testbed"
+	"weida/fuzz/testbed"
 )
 
 var (

@@ -8,9 +8,9 @@ import (
 	"os"
 	"time"
 
-	"weida/internal/admin/adminclient"
-	"weida/internal/testbed"
-	"weida/internal/testbed/usage"
+	"weida/broker/api/adminclient"
+	"weida/fuzz/testbed"
+	"weida/fuzz/testbed/usage"
 )
 
 // levels is a node's resource use at one moment.

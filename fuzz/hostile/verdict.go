@@ -6,9 +6,9 @@ import (
 	"strings"
 	"time"
 
+	"weida/broker/api/status"
 	"weida/broker/queue"
-	"weida/internal/admin/status"
-	"weida/internal/testbed/latency"
+	"weida/fuzz/testbed/latency"
 )
 
 // How much more a node may hold after an attack than before. It is in use at both times, and a scrape, a

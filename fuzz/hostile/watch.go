@@ -6,9 +6,9 @@ import (
 	"os"
 	"time"
 
-	"weida/internal/testbed"
-	"weida/internal/testbed/latency"
-	"weida/internal/testbed/usage"
+	"weida/fuzz/testbed"
+	"weida/fuzz/testbed/latency"
+	"weida/fuzz/testbed/usage"
 )
 
 // watched is what was seen of the node in a window.

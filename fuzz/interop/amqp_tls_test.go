@@ -18,7 +18,7 @@ import (
 
 	"weida/broker/connector/driver"
 	"weida/broker/control"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 // amqpCertificates writes credentials/NAME.pem and NAME.key for a CA, and for a server and a client that it signed.

@@ -20,7 +20,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"weida/internal/testbed"
+	"weida/fuzz/testbed"
 )
 
 const (

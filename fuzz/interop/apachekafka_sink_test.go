@@ -20,7 +20,7 @@ import (
 
 	"weida/broker/connector/driver"
 	"weida/broker/control"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 const (

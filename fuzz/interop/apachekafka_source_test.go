@@ -15,7 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"weida/broker/connector/driver"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 func onApacheKafka(t *testing.T, scenario func(*testing.T, kafkaCluster)) {

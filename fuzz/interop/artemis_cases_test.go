@@ -14,7 +14,7 @@ import (
 
 	"weida/broker/connector/driver"
 	"weida/broker/control"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 // artemisCase is a flow whose destination has the settings of one address-setting in broker.xml.

@@ -5,7 +5,7 @@ package interop
 import (
 	"testing"
 
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 func useArtemis(t *testing.T) *artemis {

@@ -13,12 +13,12 @@ import (
 	"strings"
 	"sync"
 
+	"weida/broker/api/adminclient"
+	"weida/broker/api/status"
 	"weida/broker/client"
 	"weida/broker/connector/driver"
 	"weida/broker/control"
 	"weida/broker/wire"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/status"
 )
 
 // flow is a connector with its queue and its destination on the other broker.

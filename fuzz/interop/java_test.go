@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"testing"
 
-	"weida/internal/testbed"
+	"weida/fuzz/testbed"
 )
 
 // jars is a directory with the jars of a Java server. `.ci/install brokers` fills it from a pom.xml in testdata.

@@ -11,9 +11,9 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"weida/broker/connector/driver"
+	jsdriver "weida/broker/connector/jetstream"
 	"weida/broker/wire"
-	jsdriver "weida/internal/connectors/jetstream"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 // instanceWindow is the size of an instance's pull requests.

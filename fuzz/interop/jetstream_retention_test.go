@@ -14,7 +14,7 @@ import (
 
 	"weida/broker/connector/driver"
 	"weida/broker/control"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 func (f *flow) withStream(j *jetStream, what string, do func(context.Context, jetstream.Stream) error) {

@@ -20,7 +20,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"weida/broker/control"
-	"weida/internal/testbed"
+	"weida/fuzz/testbed"
 )
 
 // natsBinary builds nats-server from the module bench/nats, unless WEIDA_NATS_SERVER names one.

@@ -17,7 +17,7 @@ import (
 
 	"weida/broker/connector/driver"
 	"weida/broker/control"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 // queued waits until a flow's queue has at least n messages, and returns them all.

@@ -12,7 +12,7 @@ import (
 
 	"weida/broker/connector/driver"
 	"weida/broker/control"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 func TestJetStreamSourceUnderKills(t *testing.T) {

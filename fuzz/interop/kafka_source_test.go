@@ -16,7 +16,7 @@ import (
 
 	"weida/broker/connector/driver"
 	"weida/broker/control"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 func onKfake(t *testing.T, scenario func(*testing.T, kafkaCluster)) {

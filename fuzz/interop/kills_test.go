@@ -8,9 +8,9 @@ import (
 	"testing"
 	"time"
 
+	"weida/broker/api/adminclient"
 	"weida/broker/control"
-	"weida/internal/admin/adminclient"
-	"weida/internal/testbed"
+	"weida/fuzz/testbed"
 )
 
 // replicatedQueue has three replicas, and its leader is not the connector's node.

@@ -11,8 +11,8 @@ import (
 	"testing"
 
 	"weida/broker/control"
-	"weida/internal/testbed"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed"
+	"weida/fuzz/testbed/tier"
 )
 
 // kcat lists the queues through the only node that has a Kafka listener, also those that other nodes lead.

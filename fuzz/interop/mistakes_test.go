@@ -16,10 +16,10 @@ import (
 	"syscall"
 	"testing"
 
+	"weida/broker/api/adminclient"
 	"weida/broker/connector/driver"
 	"weida/broker/control"
-	"weida/internal/admin/adminclient"
-	"weida/internal/testbed"
+	"weida/fuzz/testbed"
 )
 
 const (

@@ -20,7 +20,7 @@ import (
 
 	"weida/broker/connector/driver"
 	"weida/broker/control"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 // rabbitCase is a flow with access to RabbitMQ's management API.

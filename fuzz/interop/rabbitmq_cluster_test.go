@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 // startRabbitCluster starts RabbitMQ nodes that last until the test ends.

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"weida/broker/control"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 // newCutCase returns a source that has moved offset 0 of a stream. Each message fills a segment, and each later segment

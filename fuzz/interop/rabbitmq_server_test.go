@@ -17,7 +17,7 @@ import (
 	"testing"
 	"time"
 
-	"weida/internal/testbed/rabbitmq"
+	"weida/fuzz/testbed/rabbitmq"
 )
 
 // The administrator of the test server, and the largest body that the server takes.

@@ -13,9 +13,9 @@ import (
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
-	"weida/internal/protocol/routing"
-	"weida/internal/testbed/testseed"
-	"weida/internal/testbed/tier"
+	"weida/broker/wire/routing"
+	"weida/fuzz/testbed/testseed"
+	"weida/fuzz/testbed/tier"
 )
 
 const (

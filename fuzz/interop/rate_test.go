@@ -13,7 +13,7 @@ import (
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
-	"weida/internal/testbed/usage"
+	"weida/fuzz/testbed/usage"
 )
 
 // rateBesideBareClient logs a connector's rate, the rate of each of its two ends alone, and its share of the slower

@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 
 	"weida/broker/control"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 // system is one kind of destination on a running server of another broker, such as RabbitMQ's quorum queues. The server

@@ -12,7 +12,7 @@ import (
 	"weida/broker/wire"
 	"weida/fuzz/internal/history"
 	"weida/fuzz/internal/load"
-	"weida/internal/testbed"
+	"weida/fuzz/testbed"
 	"weida/wal"
 )
 

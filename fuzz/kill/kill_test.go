@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"weida/fuzz/internal/history"
-	"weida/internal/testbed/testseed"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/testseed"
+	"weida/fuzz/testbed/tier"
 )
 
 // TestKillTwice is the default tier's run of real processes.

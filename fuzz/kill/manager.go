@@ -7,12 +7,12 @@ import (
 	"slices"
 	"time"
 
+	"weida/broker/api/adminclient"
 	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/fuzz/internal/history"
 	"weida/fuzz/internal/load"
-	"weida/internal/admin/adminclient"
-	"weida/internal/testbed"
+	"weida/fuzz/testbed"
 )
 
 // manager is the only worker that creates, changes, purges and deletes the queues of its name.

@@ -11,7 +11,7 @@ import (
 
 	"weida/fuzz/internal/history"
 	"weida/fuzz/internal/load"
-	"weida/internal/testbed"
+	"weida/fuzz/testbed"
 )
 
 // workMax is the timeout after which a run counts as stuck. It is not a performance limit.

@@ -9,7 +9,7 @@ import (
 
 	"weida/fsync"
 	"weida/fsync/fstest"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 // TestMachineConformance runs the suite of every fsync.FS on file systems of their own.

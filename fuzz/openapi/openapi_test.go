@@ -22,9 +22,9 @@ import (
 
 	"weida/broker"
 	"weida/broker/control"
-	"weida/internal/testbed/inprocess"
-	"weida/internal/testbed/testseed"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/inprocess"
+	"weida/fuzz/testbed/testseed"
+	"weida/fuzz/testbed/tier"
 )
 
 var (

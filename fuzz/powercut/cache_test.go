@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"weida/internal/testbed/testseed"
+	"weida/fuzz/testbed/testseed"
 )
 
 // memory is media in memory.

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"weida/fsync"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 	"weida/segment"
 	"weida/wal"
 )

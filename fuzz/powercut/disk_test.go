@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 // newDisk makes one for a test, or skips the test where there can be none.

@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 // TestHeldFileHoldsNoOther: one file's blocks do not reach the device, and the flush of another file of the same file

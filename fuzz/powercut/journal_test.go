@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"weida/fsync"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 // survivesLaterFailure fails all further writes of the set's data, and reports whether the disk has it afterwards.

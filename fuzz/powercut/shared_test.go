@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"weida/fsync"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 // fileSet is eight open files of one block each, which are flushed together.

@@ -3,7 +3,7 @@ package main
 import (
 	"time"
 
-	"weida/internal/cluster/clocks"
+	"weida/broker/cluster/clocks"
 	"weida/raftstore"
 )
 

@@ -6,10 +6,10 @@ import (
 	"io"
 	"slices"
 
-	"weida/broker/engine"
 	"weida/broker/queue"
+	"weida/broker/queue/engine"
 	"weida/broker/wire"
-	"weida/internal/protocol/compression"
+	"weida/broker/wire/compression"
 	"weida/segment"
 )
 

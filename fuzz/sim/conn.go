@@ -1,7 +1,7 @@
 package main
 
 import (
-	"weida/broker/engine"
+	"weida/broker/queue/engine"
 	"weida/raftstore"
 )
 

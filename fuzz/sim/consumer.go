@@ -6,7 +6,7 @@ import (
 
 	"weida/broker/queue"
 	"weida/broker/wire"
-	"weida/internal/protocol/retry"
+	"weida/broker/wire/retry"
 	"weida/raftstore"
 )
 

@@ -6,11 +6,11 @@ import (
 	"slices"
 
 	"weida/broker/control"
-	"weida/broker/engine"
+	"weida/broker/control/placement"
 	"weida/broker/queue"
+	"weida/broker/queue/engine"
 	"weida/fsync"
 	"weida/fsync/faultfs"
-	"weida/internal/cluster/placement"
 	"weida/raftstore"
 	"weida/wal"
 )

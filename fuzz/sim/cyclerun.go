@@ -7,7 +7,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/queue"
 	"weida/broker/wire"
-	"weida/internal/protocol/deaths"
+	"weida/broker/wire/deaths"
 )
 
 // The exchange through which the fan-out runs and some cycle runs lead dead letters, and their routing key.

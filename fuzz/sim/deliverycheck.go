@@ -4,8 +4,8 @@ import (
 	"bytes"
 	"slices"
 
-	"weida/broker/engine"
 	"weida/broker/queue"
+	"weida/broker/queue/engine"
 	"weida/broker/wire"
 	"weida/raftstore"
 	"weida/segment"

@@ -18,7 +18,7 @@
 //
 // # What is real
 //
-// Each of three or five nodes runs the production code of the queue engine (broker/engine, broker/queue), the
+// Each of three or five nodes runs the production code of the queue engine (broker/queue/engine, broker/queue), the
 // reconcilers (broker/control), Raft (raftstore) and the log (wal, segment, fsync). Disks are in memory, lose power
 // (fsync/memfs) and fail (fsync/faultfs). The simulator replaces QUIC sessions with producerStream and consumerStream,
 // and the control group with an ideal log (registry).
@@ -47,7 +47,7 @@
 // # Consumers
 //
 // A third of the consumers and pollers behave as the client of a release does. The others have tokens, and follow
-// broker/client and broker/internal/session: they resume, withdraw what no handler has seen, repeat unanswered
+// broker/client and broker/session: they resume, withdraw what no handler has seen, repeat unanswered
 // settles, and stop in order. Their streams also end under the same leader, and one that they have given up may
 // overtake the next. A change to those rules must be repeated in consumer.go, consumerstream.go and poller.go.
 //
@@ -103,7 +103,7 @@
 // The exchange run (exchangerun.go) has the faults of the plain run, and kills leaders just after they have confirmed a
 // copy. An operator changes bindings, deletes an exchange, and revokes the permissions of a binding's creator. Callers
 // (caller.go) retry by sequence or by key, through any node. A node routes by its own control.State, and uses the real
-// packages routing and copies. The rest of router.go follows broker/internal/exchange, and must repeat a
+// packages routing and copies. The rest of router.go follows broker/session/exchange, and must repeat a
 // change to its rules. The checker finds the queues of a key with its own code (topology.go).
 //
 // # Cycle runs

@@ -3,7 +3,7 @@ package main
 import (
 	"weida/broker/control"
 	"weida/broker/queue"
-	"weida/internal/protocol/routing"
+	"weida/broker/wire/routing"
 )
 
 // dueOptions turns the options of a seed into those of a fan-out run whose source is the queue of a delayed exchange.

@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"weida/broker/wire"
-	"weida/internal/protocol/copies"
+	"weida/broker/wire/copies"
 	"weida/raftstore"
 )
 

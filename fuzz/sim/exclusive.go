@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"weida/broker/control"
-	"weida/internal/protocol/routing"
+	"weida/broker/wire/routing"
 	"weida/raftstore"
 )
 

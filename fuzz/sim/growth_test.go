@@ -3,7 +3,7 @@ package main
 import (
 	"testing"
 
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 func TestGrowthRunsHaveEveryCase(t *testing.T) {

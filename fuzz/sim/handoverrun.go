@@ -4,7 +4,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/queue"
 	"weida/broker/wire"
-	"weida/internal/protocol/routing"
+	"weida/broker/wire/routing"
 )
 
 // hashExchange is the exchange of a hand-over run.

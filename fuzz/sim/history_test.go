@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"weida/broker/control"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 	"weida/raftstore"
 )
 

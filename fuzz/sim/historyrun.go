@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"weida/broker/control"
-	"weida/broker/engine"
 	"weida/broker/queue"
+	"weida/broker/queue/engine"
 	"weida/broker/wire"
 	"weida/raftstore"
 )
@@ -72,7 +72,7 @@ func (c *cluster) cutHistory(g *group) {
 	}
 }
 
-// reader follows the history of a queue, as broker/client and broker/internal/session do. It stays with a leader until
+// reader follows the history of a queue, as broker/client and broker/session do. It stays with a leader until
 // that one knows of its end.
 type reader struct {
 	*cluster

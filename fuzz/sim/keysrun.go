@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"weida/broker/control"
-	"weida/broker/engine"
 	"weida/broker/queue"
+	"weida/broker/queue/engine"
 	"weida/raftstore"
 )
 

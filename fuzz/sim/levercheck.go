@@ -4,8 +4,8 @@ import (
 	"encoding/hex"
 	"slices"
 
-	"weida/broker/engine/mover"
 	"weida/broker/queue"
+	"weida/broker/queue/mover"
 )
 
 // This file has the model's rules for an operator's commands.

@@ -3,9 +3,9 @@ package main
 import (
 	"slices"
 
-	"weida/broker/engine"
-	"weida/broker/engine/mover"
 	"weida/broker/queue"
+	"weida/broker/queue/engine"
+	"weida/broker/queue/mover"
 	"weida/broker/wire"
 )
 

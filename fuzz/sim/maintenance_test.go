@@ -5,10 +5,10 @@ import (
 	"testing"
 
 	"weida/broker/control"
-	"weida/broker/engine"
 	"weida/broker/queue"
-	"weida/internal/testbed/testseed"
-	"weida/internal/testbed/tier"
+	"weida/broker/queue/engine"
+	"weida/fuzz/testbed/testseed"
+	"weida/fuzz/testbed/tier"
 )
 
 func TestMaintenanceRunsHaveEveryCase(t *testing.T) {

@@ -6,11 +6,11 @@ import (
 	"strconv"
 
 	"weida/broker/control"
-	"weida/broker/engine/mover"
 	"weida/broker/queue"
+	"weida/broker/queue/mover"
 	"weida/broker/wire"
-	"weida/internal/protocol/deaths"
-	"weida/internal/protocol/schedule"
+	"weida/broker/wire/deaths"
+	"weida/broker/wire/schedule"
 	"weida/raftstore"
 )
 

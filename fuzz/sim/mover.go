@@ -7,13 +7,13 @@ import (
 	"io"
 	"slices"
 
+	"weida/broker/api/capacity"
+	"weida/broker/api/status"
 	"weida/broker/control"
-	"weida/broker/engine"
-	"weida/broker/engine/mover"
 	"weida/broker/queue"
+	"weida/broker/queue/engine"
+	"weida/broker/queue/mover"
 	"weida/broker/wire"
-	"weida/internal/admin/status"
-	"weida/internal/cluster/capacity"
 	"weida/raftstore"
 )
 

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 // noticedWithin is how many seeds, from 1 on, must notice a mutation that has no directed test.
@@ -62,7 +62,7 @@ func TestMutationsHaveTests(t *testing.T) {
 // The simulator fails if the engine's own evidence code is wrong. Each case builds it with one edit to that code.
 func TestBrokenEvidenceIsNoticed(t *testing.T) {
 	tier.Long(t)
-	source, err := filepath.Abs("../../broker/engine/evidence.go")
+	source, err := filepath.Abs("../../broker/queue/engine/evidence.go")
 	if err != nil {
 		t.Fatal(err)
 	}

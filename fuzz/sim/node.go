@@ -7,10 +7,10 @@ import (
 	"slices"
 	"syscall"
 
+	"weida/broker/cluster/clocks"
 	"weida/fsync"
 	"weida/fsync/faultfs"
 	"weida/fsync/memfs"
-	"weida/internal/cluster/clocks"
 	"weida/raftstore"
 	"weida/segment"
 	"weida/wal"

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"weida/broker/engine"
+	"weida/broker/queue/engine"
 	"weida/broker/wire"
 	"weida/raftstore"
 )

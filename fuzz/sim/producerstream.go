@@ -9,11 +9,11 @@ import (
 	"slices"
 	"strings"
 
-	"weida/broker/engine"
 	"weida/broker/queue"
+	"weida/broker/queue/engine"
 	"weida/broker/wire"
+	"weida/broker/wire/compression"
 	"weida/internal/host/wait"
-	"weida/internal/protocol/compression"
 	"weida/raftstore"
 	"weida/segment"
 )

@@ -8,8 +8,8 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/wire"
-	"weida/internal/testbed/testseed"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/testseed"
+	"weida/fuzz/testbed/tier"
 )
 
 func TestRedoRunsHaveEveryCase(t *testing.T) {

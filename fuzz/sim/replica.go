@@ -8,8 +8,8 @@ import (
 	"slices"
 
 	"weida/broker/control"
-	"weida/broker/engine"
 	"weida/broker/queue"
+	"weida/broker/queue/engine"
 	"weida/broker/wire"
 	"weida/internal/host/wait"
 	"weida/raftstore"

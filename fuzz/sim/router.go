@@ -6,18 +6,18 @@ import (
 	"slices"
 
 	"weida/broker/control"
-	"weida/broker/engine"
 	"weida/broker/queue"
+	"weida/broker/queue/engine"
 	"weida/broker/wire"
-	"weida/internal/protocol/copies"
-	"weida/internal/protocol/routing"
+	"weida/broker/wire/copies"
+	"weida/broker/wire/routing"
 	"weida/raftstore"
 )
 
 // copyPatience is how long a copy waits for a stream to its queue while the faults last.
 const copyPatience = 2 * second
 
-// router is the node's side of a caller's connection. It follows broker/internal/exchange: it routes by the node's own
+// router is the node's side of a caller's connection. It follows broker/session/exchange: it routes by the node's own
 // registry, and publishes one copy to each queue as a client.
 type router struct {
 	*conn

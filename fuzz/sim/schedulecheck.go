@@ -1,9 +1,9 @@
 package main
 
 import (
-	"weida/broker/engine/mover"
+	"weida/broker/queue/mover"
 	"weida/broker/wire"
-	"weida/internal/protocol/schedule"
+	"weida/broker/wire/schedule"
 )
 
 // schedule gives every second delayed message the header that a delayed exchange gives it.

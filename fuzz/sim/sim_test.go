@@ -3,8 +3,8 @@ package main
 import (
 	"testing"
 
-	"weida/internal/testbed/testseed"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/testseed"
+	"weida/fuzz/testbed/tier"
 )
 
 // TestSeeds runs a few fixed seeds and a random one.

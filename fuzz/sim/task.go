@@ -5,8 +5,8 @@ import (
 	"errors"
 	"iter"
 
-	"weida/broker/engine"
 	"weida/broker/queue"
+	"weida/broker/queue/engine"
 	"weida/broker/wire"
 	"weida/raftstore"
 )

@@ -43,7 +43,7 @@ func matchesWords(pattern, words []string) bool {
 }
 
 // topology is what the operator has asked for up to some entry of the control log. The checker routes by it, and shares
-// no code with internal/protocol/routing.
+// no code with broker/wire/routing.
 type topology struct {
 	bindings        []binding
 	binderPermitted bool

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
+	"weida/broker/api/status"
 	"weida/broker/control"
-	"weida/internal/admin/status"
 )
 
 // The rules of a growth run:

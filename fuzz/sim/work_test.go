@@ -7,8 +7,8 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/queue"
-	"weida/internal/testbed/testseed"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/testseed"
+	"weida/fuzz/testbed/tier"
 	"weida/raftstore"
 )
 

@@ -8,9 +8,9 @@ import (
 	"strings"
 
 	"weida/broker/control"
-	"weida/broker/engine"
-	"weida/broker/engine/mover"
 	"weida/broker/queue"
+	"weida/broker/queue/engine"
+	"weida/broker/queue/mover"
 	"weida/broker/wire"
 )
 

@@ -9,8 +9,8 @@ import (
 	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/fsync/memfs"
-	"weida/internal/testbed/testseed"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/testseed"
+	"weida/fuzz/testbed/tier"
 	"weida/raftstore"
 )
 

@@ -9,7 +9,7 @@ import (
 
 // withoutOptionalMethods are the directories whose interfaces have only required methods. With an optional one, the
 // simulator could take another branch than production.
-var withoutOptionalMethods = []string{"raftstore", "broker/engine"}
+var withoutOptionalMethods = []string{"raftstore", "broker/queue/engine", "broker/queue/mover"}
 
 // assertsToInterface finds the type assertions and the cases of type switches that may ask for methods. It allows
 // error, pointers, and the types in concrete; see structTypes.

@@ -23,7 +23,7 @@ type layer struct {
 const system = " os net log syscall math/rand"
 
 // drivers lists the directories that a connector's driver may import.
-const drivers = "broker/connector/driver broker/wire internal/rabbitspec/header internal/protocol/foreign"
+const drivers = "broker/connector/driver broker/wire broker/wire/amqp/header broker/wire/foreign"
 
 // benchmarks lists the directories that every benchmark with a cluster may import.
 const benchmarks = "bench/internal/amqp bench/internal/cluster bench/internal/load bench/internal/report " +
@@ -45,22 +45,22 @@ var layerTable = []layer{
 	{"internal/text/duration", "", "", system},
 	{"internal/text/pattern", "", "", system},
 	{"internal/text/timestamp", "", "", system},
-	{"internal/cluster/clusterid", "", "", system},
-	{"internal/cluster/feature", "", "", system},
-	{"internal/cluster/policyfield", "", "", system},
+	{"broker/control/clusterid", "", "", system},
+	{"broker/control/feature", "", "", system},
+	{"broker/control/policyfield", "", "", system},
 	{"internal/text/input", "internal/text/input internal/text/duration", "go.yaml.in/yaml/v4", "net log"},
 	{"internal/host/certs", "internal/text/input", "", "os syscall math/rand"},
 	{"internal/text/spelling", "", "", system},
 	{"internal/host/memory", "", "", system},
 	{"internal/text/shell", "", "", system},
-	{"broker/internal/extension", "internal/varint", "", system},
-	{"internal/protocol/rendezvous", "", "", system},
-	{"internal/protocol/routing", "internal/protocol/rendezvous", "", system},
-	{"internal/protocol/password", "", "", system},
-	{"internal/cluster/placement", "", "", "time" + system},
-	{"internal/testhook", "fsync", "", system},
-	{"internal/host/cgroup", "fsync", "", system},
-	{"internal/cluster/clocks", "internal/admin/status", "", system},
+	{"broker/control/extension", "internal/varint", "", system},
+	{"broker/wire/routing/rendezvous", "", "", system},
+	{"broker/wire/routing", "broker/wire/routing/rendezvous", "", system},
+	{"broker/control/password", "", "", system},
+	{"broker/control/placement", "", "", "time" + system},
+	{"broker/tests/testhook", "fsync", "", system},
+	{"broker/cluster/cgroup", "fsync", "", system},
+	{"broker/cluster/clocks", "broker/api/status", "", system},
 	{"internal/host/mount", "internal/text/input", "golang.org/x/sys/unix", "net log"},
 	{"internal/host/slowlock", "", "", system},
 	{"internal/host/wait", "", "", system},
@@ -72,193 +72,193 @@ var layerTable = []layer{
 
 	{
 		"broker/queue",
-		"broker/internal/extension broker/queue internal/varint segment",
+		"broker/control/extension broker/queue internal/varint segment",
 		"", "time io/fs io/ioutil sync context" + system,
 	},
 	{
 		"broker/control",
-		"broker/control broker/internal/extension internal/cluster/placement internal/protocol/routing " +
-			"internal/protocol/password internal/text/duration internal/text/pattern internal/text/shell internal/varint",
+		"broker/control broker/control/extension broker/control/placement broker/wire/routing " +
+			"broker/control/password internal/text/duration internal/text/pattern internal/text/shell internal/varint",
 		"", system,
 	},
-	{"internal/cluster/kinds", "broker/control", "", system},
-	{"internal/rabbitspec", "broker/control broker/wire internal/protocol/routing", "", system},
-	{"internal/rabbitspec/header", "", "", system},
+	{"broker/control/kinds", "broker/control", "", system},
+	{"broker/rabbit/rabbitspec", "broker/control broker/wire broker/wire/routing", "", system},
+	{"broker/wire/amqp/header", "", "", system},
 	{"broker/wire", "broker/wire", "github.com/quic-go/quic-go/quicvarint", system},
-	{"internal/protocol/foreign", "broker/wire", "", "os log syscall"},
+	{"broker/wire/foreign", "broker/wire", "", "os log syscall"},
 	{"broker/connector/driver", drivers, "", "os log syscall"},
-	{"internal/protocol/retry", "broker/wire", "", system},
-	{"internal/protocol/copies", "broker/wire", "", system},
-	{"internal/protocol/schedule", "broker/wire", "", system},
-	{"internal/protocol/deaths", "broker/wire", "", system},
-	{"internal/protocol/headernames", drivers + " internal/protocol/compression", "", system},
-	{"internal/protocol/compression", "broker/wire", "github.com/klauspost/compress github.com/zeebo/xxh3", system},
-	{"internal/cluster/capacity", "broker/control broker/wire internal/admin/status", "", system},
-	{"broker/internal/traffic", "broker/queue", "", "os net syscall log"},
-	{"broker/internal/quota", "broker/control broker/queue broker/wire", "", system},
+	{"broker/wire/retry", "broker/wire", "", system},
+	{"broker/wire/copies", "broker/wire", "", system},
+	{"broker/wire/schedule", "broker/wire", "", system},
+	{"broker/wire/deaths", "broker/wire", "", system},
+	{"broker/wire/headernames", drivers + " broker/wire/compression", "", system},
+	{"broker/wire/compression", "broker/wire", "github.com/klauspost/compress github.com/zeebo/xxh3", system},
+	{"broker/api/capacity", "broker/control broker/wire broker/api/status", "", system},
+	{"broker/queue/traffic", "broker/queue", "", "os net syscall log"},
+	{"broker/queue/quota", "broker/control broker/queue broker/wire", "", system},
 	{
-		"broker/engine/mover",
-		"broker/control broker/engine broker/internal/amqp/properties broker/internal/quota broker/internal/traffic " +
-			"broker/queue broker/wire internal/cluster/capacity internal/protocol/deaths internal/protocol/routing",
+		"broker/queue/mover",
+		"broker/control broker/queue/engine broker/wire/amqp/properties broker/queue/quota broker/queue/traffic " +
+			"broker/queue broker/wire broker/api/capacity broker/wire/deaths broker/wire/routing",
 		"", "os net syscall math/rand",
 	},
 	{
-		"broker/engine",
-		"broker/control broker/internal/traffic broker/queue broker/wire internal/cluster/capacity " +
-			"internal/protocol/compression fsync raftstore segment wal",
+		"broker/queue/engine",
+		"broker/control broker/queue/traffic broker/queue broker/wire broker/api/capacity " +
+			"broker/wire/compression fsync raftstore segment wal",
 		"", "os net syscall math/rand",
 	},
 	{
-		"internal/admin/status",
-		"broker/control broker/wire internal/admin/status internal/cluster/placement internal/protocol/routing " +
-			"internal/cluster/kinds internal/text/duration internal/text/shell raftstore",
+		"broker/api/status",
+		"broker/control broker/wire broker/api/status broker/control/placement broker/wire/routing " +
+			"broker/control/kinds internal/text/duration internal/text/shell raftstore",
 		"", "os net/http log syscall math/rand",
 	},
 	{
-		"internal/admin/harm",
-		"broker/control internal/admin/status internal/cluster/capacity internal/protocol/password internal/protocol/routing",
+		"broker/api/harm",
+		"broker/control broker/api/status broker/api/capacity broker/control/password broker/wire/routing",
 		"", "os net log syscall math/rand",
 	},
 	{"cmd/weida/internal/archive", "broker/wire", "", system},
-	{"broker/internal/udp", "internal/host/socket", "golang.org/x/net/ipv4 golang.org/x/sys/unix", "log"},
-	{"broker/internal/tcp", "internal/host/socket", "golang.org/x/sys/unix", "log"},
-	{"broker/internal/bodystream", "", "github.com/quic-go/quic-go", system},
-	{"broker/internal/liveness", "", "github.com/quic-go/quic-go", system},
+	{"broker/endpoint/udp", "internal/host/socket", "golang.org/x/net/ipv4 golang.org/x/sys/unix", "log"},
+	{"broker/endpoint/tcp", "internal/host/socket", "golang.org/x/sys/unix", "log"},
+	{"broker/endpoint/bodystream", "", "github.com/quic-go/quic-go", system},
+	{"broker/endpoint/liveness", "", "github.com/quic-go/quic-go", system},
 	{
 		"broker/endpoint",
-		"broker/endpoint broker/internal/bodystream broker/internal/liveness broker/internal/udp fsync " +
+		"broker/endpoint broker/endpoint/bodystream broker/endpoint/liveness broker/endpoint/udp fsync " +
 			"internal/text/input internal/host/portclaim",
 		"github.com/quic-go/quic-go", "log syscall",
 	},
 	{
-		"broker/internal/transport", "broker/endpoint broker/internal/bodystream", "github.com/quic-go/quic-go",
+		"broker/endpoint/transport", "broker/endpoint broker/endpoint/bodystream", "github.com/quic-go/quic-go",
 		"log syscall math/rand",
 	},
 	{
-		"broker/internal/memconn",
-		"broker/endpoint broker/internal/bodystream broker/internal/channel broker/internal/transport",
+		"broker/endpoint/memconn",
+		"broker/endpoint broker/endpoint/bodystream broker/endpoint/channel broker/endpoint/transport",
 		"github.com/quic-go/quic-go",
 		"log syscall math/rand",
 	},
 	{
-		"broker/peer", "broker/peer broker/wire broker/endpoint broker/internal/liveness raftstore segment",
+		"broker/endpoint/peer", "broker/endpoint/peer broker/wire broker/endpoint broker/endpoint/liveness raftstore segment",
 		"github.com/quic-go/quic-go", "os log",
 	},
-	{"broker/internal/amqp/frame", "", "", system},
-	{"broker/internal/amqp/credit", "", "", system + " sync context"},
-	{"broker/internal/passwordcheck", "", "", system},
+	{"broker/wire/amqp/frame", "", "", system},
+	{"broker/rabbit/amqp/credit", "", "", system + " sync context"},
+	{"broker/access/passwordcheck", "", "", system},
 	{
-		"broker/internal/access",
-		"broker/endpoint broker/control broker/internal/passwordcheck internal/protocol/password " +
-			"internal/protocol/routing",
+		"broker/access",
+		"broker/endpoint broker/control broker/access/passwordcheck broker/control/password " +
+			"broker/wire/routing",
 		"", system,
 	},
-	{"broker/internal/clientlimit", "broker/control internal/admin/status", "", system},
-	{"broker/internal/channel", "broker/wire", "github.com/quic-go/quic-go", "net log syscall math/rand"},
+	{"broker/access/clientlimit", "broker/control broker/api/status", "", system},
+	{"broker/endpoint/channel", "broker/wire", "github.com/quic-go/quic-go", "net log syscall math/rand"},
 	{
-		"broker/internal/amqp/properties",
-		"broker/internal/amqp/frame internal/protocol/deaths internal/protocol/routing " + drivers,
+		"broker/wire/amqp/properties",
+		"broker/wire/amqp/frame broker/wire/deaths broker/wire/routing " + drivers,
 		"", system,
 	},
 	{
-		"broker/client", "broker/client broker/wire broker/endpoint broker/internal/channel fsync internal/text/input " +
-			"internal/text/spelling broker/internal/transport broker/internal/bodystream broker/internal/liveness " +
-			"internal/host/memory internal/protocol/compression internal/protocol/copies broker/internal/amqp/properties " +
+		"broker/client", "broker/client broker/wire broker/endpoint broker/endpoint/channel fsync internal/text/input " +
+			"internal/text/spelling broker/endpoint/transport broker/endpoint/bodystream broker/endpoint/liveness " +
+			"internal/host/memory broker/wire/compression broker/wire/copies broker/wire/amqp/properties " +
 			"internal/text/duration internal/text/timestamp",
 		"github.com/quic-go/quic-go github.com/zeebo/xxh3", "log syscall",
 	},
 	{
 		"broker/connector",
 		"broker/connector broker/connector/driver broker/client broker/control broker/wire broker/endpoint fsync " +
-			"broker/internal/amqp/properties internal/text/input internal/protocol/copies internal/rabbitspec/header",
+			"broker/wire/amqp/properties internal/text/input broker/wire/copies broker/wire/amqp/header",
 		"github.com/zeebo/xxh3", "os log syscall",
 	},
 	{
-		"broker/internal/exchange",
-		"broker/client broker/control broker/queue broker/wire internal/protocol/copies internal/protocol/routing " +
-			"broker/internal/amqp/properties broker/internal/datadir", "github.com/zeebo/xxh3", system,
+		"broker/session/exchange",
+		"broker/client broker/control broker/queue broker/wire broker/wire/copies broker/wire/routing " +
+			"broker/wire/amqp/properties broker/internal/datadir", "github.com/zeebo/xxh3", system,
 	},
 	{
-		"broker/internal/session",
-		"broker/endpoint broker/engine broker/internal/access broker/internal/amqp/properties " +
-			"broker/internal/bodystream broker/internal/channel broker/internal/exchange broker/internal/liveness " +
-			"broker/internal/memconn broker/internal/transport broker/queue broker/wire fsync internal/admin/status " +
-			"internal/host/memory internal/protocol/compression internal/protocol/copies internal/protocol/deaths " +
-			"broker/internal/clientlimit broker/internal/quota raftstore segment wal",
+		"broker/session",
+		"broker/endpoint broker/queue/engine broker/access broker/wire/amqp/properties " +
+			"broker/endpoint/bodystream broker/endpoint/channel broker/session/exchange broker/endpoint/liveness " +
+			"broker/endpoint/memconn broker/endpoint/transport broker/queue broker/wire fsync broker/api/status " +
+			"internal/host/memory broker/wire/compression broker/wire/copies broker/wire/deaths " +
+			"broker/access/clientlimit broker/queue/quota raftstore segment wal",
 		"github.com/quic-go/quic-go golang.org/x/time/rate", "os syscall",
 	},
 	{
-		"broker/internal/kafkaquorum", "internal/admin/status broker/wire",
+		"broker/admin/kafkaquorum", "broker/api/status broker/wire",
 		"github.com/twmb/franz-go/pkg/kmsg github.com/twmb/franz-go/pkg/kbin github.com/twmb/franz-go/pkg/kerr " +
 			"golang.org/x/time/rate", "os syscall",
 	},
 	{
-		"broker/internal/httpapi", "broker/control broker/endpoint broker/wire broker/internal/access internal",
+		"broker/admin/httpapi", "broker/control broker/endpoint broker/wire broker/access internal",
 		"github.com/go-json-experiment/json", "os syscall",
 	},
-	{"internal/admin/filter", "broker/client broker/wire internal/admin/status internal/text/pattern", "", system},
-	{"internal/admin/pubresult", "broker/client broker/wire", "", system},
+	{"broker/api/filter", "broker/client broker/wire broker/api/status internal/text/pattern", "", system},
+	{"broker/api/pubresult", "broker/client broker/wire", "", system},
 	{
-		"broker/internal/httpmsg",
-		"broker/client broker/control broker/endpoint broker/internal/gateway broker/internal/httpapi " +
-			"broker/internal/transport broker/wire internal/admin/pubresult internal/admin/status internal/host/memory " +
-			"broker/internal/clientlimit internal/protocol/headernames",
+		"broker/admin/httpmsg",
+		"broker/client broker/control broker/endpoint broker/session/gateway broker/admin/httpapi " +
+			"broker/endpoint/transport broker/wire broker/api/pubresult broker/api/status internal/host/memory " +
+			"broker/access/clientlimit broker/wire/headernames",
 		"github.com/go-json-experiment/json", "syscall",
 	},
 	{
-		"internal/admin/adminclient",
-		"broker/client broker/control broker/endpoint broker/wire internal/admin/status internal/host/socket " +
-			"internal/cluster/kinds",
+		"broker/api/adminclient",
+		"broker/client broker/control broker/endpoint broker/wire broker/api/status internal/host/socket " +
+			"broker/control/kinds",
 		"", "os log",
 	},
 	{
-		"internal/admin/specset", "broker/control internal/admin/wording internal/cluster/kinds internal/text/input",
+		"broker/api/specset", "broker/control broker/api/wording broker/control/kinds internal/text/input",
 		"", system,
 	},
-	{"internal/admin/wording", "broker/client broker/control broker/wire internal/admin internal/text", "", "log"},
+	{"broker/api/wording", "broker/client broker/control broker/wire internal/admin internal/text", "", "log"},
 	{
-		"internal/admin/definitions",
-		"broker/control internal/admin/specset internal/admin/wording internal/protocol/password " +
-			"internal/protocol/routing internal/rabbitspec internal/text",
+		"broker/rabbit/definitions",
+		"broker/control broker/api/specset broker/api/wording broker/control/password " +
+			"broker/wire/routing broker/rabbit/rabbitspec internal/text",
 		"", system,
 	},
 	{
-		"broker/internal/declare", // it knows no frames
-		"broker/control broker/endpoint broker/internal/access broker/internal/httpapi broker/wire " +
-			"internal/admin/adminclient internal/admin/definitions internal/protocol/routing internal/rabbitspec " +
-			"internal/admin/harm internal/admin/status internal/text/shell",
+		"broker/rabbit/declare", // it knows no frames
+		"broker/control broker/endpoint broker/access broker/admin/httpapi broker/wire " +
+			"broker/api/adminclient broker/rabbit/definitions broker/wire/routing broker/rabbit/rabbitspec " +
+			"broker/api/harm broker/api/status internal/text/shell",
 		"golang.org/x/time/rate", "os syscall",
 	},
 	{
-		"broker/internal/rabbitapi",
-		"broker/client broker/control broker/internal broker/wire internal/admin internal/cluster/kinds " +
-			"internal/protocol internal/text internal/rabbitspec",
+		"broker/rabbit/rabbitapi",
+		"broker/client broker/control broker/internal broker/wire internal/admin broker/control/kinds " +
+			"internal/protocol internal/text broker/rabbit/rabbitspec",
 		"github.com/go-json-experiment/json", "os log syscall",
 	},
 	{
-		"broker/internal/amqp",
+		"broker/rabbit/amqp",
 		"broker/client broker/control broker/endpoint broker/internal broker/queue broker/wire " +
-			"internal/admin/status internal/host/memory internal/protocol/copies internal/protocol/deaths " +
-			"internal/protocol/routing internal/rabbitspec internal/text/spelling",
+			"broker/api/status internal/host/memory broker/wire/copies broker/wire/deaths " +
+			"broker/wire/routing broker/rabbit/rabbitspec internal/text/spelling",
 		"golang.org/x/time/rate", "syscall",
 	},
 	{ // broker/admin is above every package in broker/internal but operations
 		"broker/internal",
-		"broker/client broker/connector broker/control broker/endpoint broker/engine broker/internal broker/peer " +
-			"broker/queue broker/wire fsync internal/admin/status internal/cluster/placement internal/host/cgroup " +
-			"internal/host/memory internal/protocol/copies internal/protocol/deaths internal/protocol/routing " +
-			"internal/admin/filter internal/cluster/capacity raftstore segment wal",
+		"broker/client broker/connector broker/control broker/endpoint broker/queue/engine broker/internal broker/endpoint/peer " +
+			"broker/queue broker/wire fsync broker/api/status broker/control/placement broker/cluster/cgroup " +
+			"internal/host/memory broker/wire/copies broker/wire/deaths broker/wire/routing " +
+			"broker/api/filter broker/api/capacity raftstore segment wal",
 		"github.com/quic-go/quic-go github.com/zeebo/xxh3 golang.org/x/time/rate", "syscall",
 	},
 	{
-		"broker/internal/sso",
-		"broker/control broker/internal/access broker/internal/datadir broker/internal/httpapi internal/admin/status " +
+		"broker/access/sso",
+		"broker/control broker/access broker/internal/datadir broker/admin/httpapi broker/api/status " +
 			"internal/host/webclient internal/text/input fsync",
 		"github.com/coreos/go-oidc/v3 github.com/go-jose/go-jose/v4 golang.org/x/time/rate", "os syscall",
 	},
-	{"broker/internal/activity", "internal/admin/status", "", "os net syscall log"},
+	{"broker/operations/activity", "broker/api/status", "", "os net syscall log"},
 	{
-		"broker/internal/operations", "broker raftstore wal fsync internal",
+		"broker/operations", "broker raftstore wal fsync internal",
 		"github.com/go-json-experiment/json github.com/prometheus/procfs", "syscall",
 	},
 	{
@@ -278,10 +278,10 @@ var layerTable = []layer{
 		"cmd/weida/internal/login", "cmd/weida/internal/exit fsync internal",
 		"golang.org/x/oauth2 github.com/go-jose/go-jose/v4", "",
 	},
-	{"internal/connectors/rabbitmq", drivers, "github.com/rabbitmq/amqp091-go", "os log"},
-	{"internal/connectors/amqp", drivers, "github.com/Azure/go-amqp", "os log"},
-	{"internal/connectors/kafka", drivers, "github.com/twmb/franz-go", "os log"},
-	{"internal/connectors/jetstream", drivers, "github.com/nats-io/nats.go github.com/nats-io/nkeys", "os log"},
+	{"broker/connector/rabbitmq", drivers, "github.com/rabbitmq/amqp091-go", "os log"},
+	{"broker/connector/amqp", drivers, "github.com/Azure/go-amqp", "os log"},
+	{"broker/connector/kafka", drivers, "github.com/twmb/franz-go", "os log"},
+	{"broker/connector/jetstream", drivers, "github.com/nats-io/nats.go github.com/nats-io/nkeys", "os log"},
 	{"bench/internal/load", "", "github.com/HdrHistogram/hdrhistogram-go", ""},
 	{"bench/internal/amqp", "bench/internal/load", "github.com/rabbitmq/amqp091-go golang.org/x/sync/errgroup", "os"},
 	{"bench/internal/flood", "bench/internal/load", "github.com/rabbitmq/amqp091-go", "os"},
@@ -301,15 +301,15 @@ var layerTable = []layer{
 	},
 	{"bench", "bench broker internal", "github.com/spf13/cobra go.yaml.in/yaml/v4", ""},
 	{
-		"bench/nats", "bench/internal/load internal/testbed/testca",
+		"bench/nats", "bench/internal/load fuzz/testbed/testca",
 		"github.com/nats-io/nats.go golang.org/x/sync/errgroup", "",
 	},
 	{"examples", "broker", "", ""},
 	{"clients", "", "", ""},
-	{"internal/testbed/inprocess", "broker raftstore fsync internal", "", ""},
-	{"internal/testbed/virtual", "internal/host/socket internal/protocol/compression", "", ""},
-	{"internal/testbed/testseed", "internal/testbed/tier", "", ""},
-	{"internal/testbed", "internal broker raftstore wal segment fsync", "*", ""},
+	{"fuzz/testbed/inprocess", "broker raftstore fsync internal", "", ""},
+	{"fuzz/testbed/virtual", "internal/host/socket broker/wire/compression", "", ""},
+	{"fuzz/testbed/testseed", "fuzz/testbed/tier", "", ""},
+	{"fuzz/testbed", "internal broker raftstore wal segment fsync", "*", ""},
 	{"fuzz", "fuzz internal broker raftstore wal segment fsync", "*", ""},
 }
 
@@ -346,7 +346,7 @@ func layerOf(s *source) (best layer, ok bool) {
 // violation returns why the layer may not import package p, or "" if it may.
 func (l layer) violation(p string) string {
 	if own, ok := strings.CutPrefix(p, module+"/"); ok {
-		if within(own, "internal/testbed") && !within(l.dir, "internal/testbed internal/testbed/testseed bench fuzz") {
+		if within(own, "fuzz/testbed") && !within(l.dir, "fuzz/testbed fuzz/testbed/testseed bench fuzz") {
 			return "the test bed is not part of the product"
 		}
 		if within(own, "internal/connectors") && !within(l.dir, "cmd fuzz") {
@@ -354,9 +354,9 @@ func (l layer) violation(p string) string {
 		}
 		// These have only a table, a loop, a mutex or a timer. Whoever may know the codes may know their causes.
 		open := within(own, "internal/host/wait internal/lists") ||
-			within(own, "internal/cluster/feature internal/cluster/policyfield internal/host/slowlock "+
-				"internal/cluster/clocks internal/cluster/clusterid internal/host/pause") ||
-			within(own, "internal/protocol/retry internal/protocol/schedule") && within("broker/wire", l.own)
+			within(own, "broker/control/feature broker/control/policyfield internal/host/slowlock "+
+				"broker/cluster/clocks broker/control/clusterid internal/host/pause") ||
+			within(own, "broker/wire/retry broker/wire/schedule") && within("broker/wire", l.own)
 		if !within(own, l.own) && !open {
 			return "not a lower layer"
 		}
@@ -395,7 +395,7 @@ var fileCalls = words(`Chdir Chmod Chown Chtimes CopyFS Create CreateTemp DirFS 
 func TestFileCalls(t *testing.T) { check(t, fileSystem) }
 
 func fileSystem(s *source) []finding {
-	if s.test() || s.in("fsync", "cmd", "bench", "fuzz", "internal/testbed", "internal/text/input", "broker/brokertest") {
+	if s.test() || s.in("fsync", "cmd", "bench", "fuzz", "fuzz/testbed", "internal/text/input", "broker/brokertest") {
 		return nil
 	}
 	var list []finding
@@ -413,8 +413,8 @@ func TestSockets(t *testing.T) { check(t, sockets) }
 
 func sockets(s *source) (list []finding) {
 	// hostTowards asks the kernel for a route, and sends nothing.
-	exempt := s.in("broker/internal/udp", "broker/internal/tcp") || s.name == "broker/internal/cluster/address.go"
-	if s.test() || exempt || !s.in("broker", "internal/admin/adminclient") {
+	exempt := s.in("broker/endpoint/udp", "broker/endpoint/tcp") || s.name == "broker/cluster/address.go"
+	if s.test() || exempt || !s.in("broker", "broker/api/adminclient") {
 		return nil
 	}
 	for _, c := range s.selectors() {
@@ -436,7 +436,7 @@ var (
 // caller and starts no goroutines outside goroutineFiles.
 func inCore(s *source) bool {
 	return !s.test() && !s.in("wal/simplelog") && // it is an owner of logs, as a node is
-		s.in("segment", "wal", "raftstore", "broker/queue", "broker/control", "broker/engine")
+		s.in("segment", "wal", "raftstore", "broker/queue", "broker/control", "broker/queue/engine")
 }
 
 // goroutineFiles are the name prefixes of the files that start raftstore's goroutines and its ticker.
@@ -484,7 +484,7 @@ func goStatements(s *source) []finding {
 	return list
 }
 
-// TestRulesStayOn checks that only tests and the rigs in fuzz can disable a safety rule. Package internal/testbed
+// TestRulesStayOn checks that only tests and the rigs in fuzz can disable a safety rule. Package fuzz/testbed
 // also checks that the binaries it builds contain no such switch.
 func TestRulesStayOn(t *testing.T) { check(t, switches) }
 

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"testing"
 
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 // listedPackage is a package as go list describes it.

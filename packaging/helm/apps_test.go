@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"weida/internal/testbed/kube"
+	"weida/fuzz/testbed/kube"
 )
 
 // appsPatience bounds each wait for the applications.

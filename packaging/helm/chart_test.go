@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"weida/internal/testbed/kube"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/kube"
+	"weida/fuzz/testbed/tier"
 )
 
 // life is a release with applications that know only its Service.

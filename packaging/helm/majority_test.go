@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"weida/internal/admin/status"
+	"weida/broker/api/status"
 )
 
 // watchMajority reads the cluster's status from outside the pods until the test ends. It fails the test if two nodes

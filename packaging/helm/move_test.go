@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"weida/internal/testbed/kube"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/kube"
+	"weida/fuzz/testbed/tier"
 )
 
 // TestMoveToChart follows the manual from the static files to the chart, under Celery. It then rehearses a restore in

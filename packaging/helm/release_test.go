@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"weida/internal/testbed/kube"
+	"weida/fuzz/testbed/kube"
 )
 
 const shopPassword = "a-password-from-a-secret"

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"testing"
 
-	"weida/internal/testbed/kube"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/kube"
+	"weida/fuzz/testbed/tier"
 )
 
 // TestSingleNodeGrows upgrades a single node under Celery without TLS, grows it to three, and then loses

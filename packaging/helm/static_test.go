@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"weida/internal/testbed/kube"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/kube"
+	"weida/fuzz/testbed/tier"
 )
 
 // The image of buildImage has these names in a cluster. Changing from one to the other is an upgrade.

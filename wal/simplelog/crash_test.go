@@ -11,7 +11,7 @@ import (
 	"weida/fsync"
 	"weida/fsync/faultfs"
 	"weida/fsync/memfs"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 // crashSizes has the sizes of the records of the search, by index. They fill three segments, and two have files.

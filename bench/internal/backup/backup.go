@@ -17,8 +17,8 @@ import (
 	"weida/bench/internal/report"
 	"weida/bench/internal/runner"
 	"weida/broker/client"
-	"weida/internal/testbed"
-	"weida/internal/testbed/usage"
+	"weida/fuzz/testbed"
+	"weida/fuzz/testbed/usage"
 )
 
 // Bench holds the flags of the command, and its results.

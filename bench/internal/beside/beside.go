@@ -18,7 +18,7 @@ import (
 	"weida/broker/client"
 	"weida/broker/wire"
 	"weida/fuzz/powercut"
-	"weida/internal/testbed/latency"
+	"weida/fuzz/testbed/latency"
 )
 
 // Bench holds the flags of the command, and its results.

@@ -12,7 +12,7 @@ import (
 	"weida/bench/internal/cluster"
 	"weida/bench/internal/load"
 	"weida/broker/client"
-	"weida/internal/testbed"
+	"weida/fuzz/testbed"
 )
 
 // damaged flips bits in a queue's files while the queue is scrubbed and read.

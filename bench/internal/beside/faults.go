@@ -11,10 +11,10 @@ import (
 	"weida/bench/internal/cluster"
 	"weida/bench/internal/load"
 	"weida/bench/internal/report"
+	"weida/broker/api/status"
 	"weida/broker/client"
 	"weida/fuzz/powercut"
-	"weida/internal/admin/status"
-	"weida/internal/testbed"
+	"weida/fuzz/testbed"
 )
 
 // fault is a disturbance of the other queue. That queue's traffic is the same in all phases, so that phases differ only

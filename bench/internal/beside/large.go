@@ -9,7 +9,7 @@ import (
 	"weida/bench/internal/cluster"
 	"weida/bench/internal/load"
 	"weida/bench/internal/report"
-	"weida/internal/testbed/latency"
+	"weida/fuzz/testbed/latency"
 )
 
 // large publishes one large body, reads it back and removes it.

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"weida/bench/internal/report"
-	"weida/internal/testbed/latency"
+	"weida/fuzz/testbed/latency"
 )
 
 // Result is the latency of one queue while another queue is healthy and while it has a fault.

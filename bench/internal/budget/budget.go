@@ -16,8 +16,8 @@ import (
 	"weida/bench/internal/load"
 	"weida/bench/internal/report"
 	"weida/bench/internal/runner"
-	"weida/internal/admin/status"
-	"weida/internal/testbed"
+	"weida/broker/api/status"
+	"weida/fuzz/testbed"
 )
 
 // Bench holds the flags of the command, and its results.

@@ -16,8 +16,8 @@ import (
 	"weida/bench/internal/drivers"
 	"weida/bench/internal/load"
 	"weida/bench/internal/report"
+	"weida/broker/api/adminclient"
 	"weida/broker/client"
-	"weida/internal/admin/adminclient"
 )
 
 // tally counts the messages of one load, which has a queue of its own.

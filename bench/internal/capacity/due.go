@@ -17,11 +17,11 @@ import (
 	"weida/bench/internal/load"
 	"weida/bench/internal/report"
 	"weida/bench/internal/runner"
+	"weida/broker/api/adminclient"
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
-	"weida/internal/admin/adminclient"
-	"weida/internal/testbed"
+	"weida/fuzz/testbed"
 )
 
 const (

@@ -20,8 +20,8 @@ import (
 	"weida/bench/internal/runner"
 	"weida/broker/client"
 	"weida/broker/control"
-	"weida/internal/testbed"
-	"weida/internal/testbed/testca"
+	"weida/fuzz/testbed"
+	"weida/fuzz/testbed/testca"
 )
 
 const (

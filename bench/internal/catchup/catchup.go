@@ -10,7 +10,7 @@ import (
 	"weida/bench/internal/cluster"
 	"weida/bench/internal/report"
 	"weida/bench/internal/runner"
-	"weida/internal/testbed/relay"
+	"weida/fuzz/testbed/relay"
 )
 
 // Bench holds the flags of the command, and its results.

@@ -14,14 +14,14 @@ import (
 
 	"weida/bench/internal/load"
 	"weida/bench/internal/runner"
+	"weida/broker/api/adminclient"
+	"weida/broker/api/status"
 	"weida/broker/client"
 	"weida/broker/control"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/status"
+	"weida/fuzz/testbed"
+	"weida/fuzz/testbed/relay"
+	"weida/fuzz/testbed/usage"
 	"weida/internal/lists"
-	"weida/internal/testbed"
-	"weida/internal/testbed/relay"
-	"weida/internal/testbed/usage"
 )
 
 // Spec describes a cluster.

@@ -14,7 +14,7 @@ import (
 	"weida/bench/internal/report"
 	"weida/broker/client"
 	"weida/broker/wire"
-	"weida/internal/testbed"
+	"weida/fuzz/testbed"
 )
 
 // WantOf returns the evidence that a message is flushed, on a majority if there are several replicas.

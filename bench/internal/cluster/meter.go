@@ -9,7 +9,7 @@ import (
 	"weida/bench/internal/load"
 	"weida/bench/internal/report"
 	"weida/bench/internal/runner"
-	"weida/internal/testbed/usage"
+	"weida/fuzz/testbed/usage"
 )
 
 // Cost is the resource use of a number of messages.

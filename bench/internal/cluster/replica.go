@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"weida/bench/internal/load"
-	"weida/internal/admin/status"
+	"weida/broker/api/status"
 )
 
 // LostReplica is a follower of the first queue whose node is down.

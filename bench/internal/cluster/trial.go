@@ -9,11 +9,11 @@ import (
 
 	"weida/bench/internal/load"
 	"weida/bench/internal/runner"
+	"weida/broker/api/adminclient"
 	"weida/broker/client"
 	"weida/broker/control"
-	"weida/internal/admin/adminclient"
-	"weida/internal/testbed/latency"
-	"weida/internal/testbed/usage"
+	"weida/fuzz/testbed/latency"
+	"weida/fuzz/testbed/usage"
 )
 
 // Trial is a measurement on one cluster. After a step has failed, the further ones do nothing.

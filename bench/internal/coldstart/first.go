@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"weida/bench/internal/cluster"
-	"weida/internal/testbed"
+	"weida/fuzz/testbed"
 )
 
 const (

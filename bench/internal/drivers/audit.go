@@ -15,7 +15,7 @@ import (
 	"weida/bench/internal/cluster"
 	"weida/bench/internal/load"
 	"weida/bench/internal/report"
-	"weida/internal/admin/adminclient"
+	"weida/broker/api/adminclient"
 )
 
 // audit compares the nodes' counts before and after a pass, and profiles the pass if its spec asks for that.

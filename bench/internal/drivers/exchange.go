@@ -6,10 +6,10 @@ import (
 
 	"weida/bench/internal/cluster"
 	"weida/bench/internal/load"
+	"weida/broker/api/adminclient"
 	"weida/broker/client"
 	"weida/broker/control"
-	"weida/internal/admin/adminclient"
-	"weida/internal/protocol/routing"
+	"weida/broker/wire/routing"
 )
 
 // The exchange through which the messages go, the key of its bindings, and the routing key of the messages.

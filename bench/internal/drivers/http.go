@@ -12,8 +12,8 @@ import (
 
 	"weida/bench/internal/cluster"
 	"weida/bench/internal/load"
-	"weida/internal/admin/adminclient"
-	"weida/internal/testbed"
+	"weida/broker/api/adminclient"
+	"weida/fuzz/testbed"
 )
 
 // HTTPName is the name of weida with publishes over HTTP, and of its driver. With batches it gets BatchSuffix.

@@ -12,8 +12,8 @@ import (
 	"weida/bench/internal/cluster"
 	"weida/bench/internal/load"
 	"weida/bench/internal/runner"
+	"weida/fuzz/testbed/rabbitmq"
 	"weida/internal/lists"
-	"weida/internal/testbed/rabbitmq"
 )
 
 // The names of RabbitMQ with quorum queues, and of its drivers.

@@ -14,7 +14,7 @@ import (
 	"weida/bench/internal/report"
 	"weida/bench/internal/runner"
 	"weida/broker/wire"
-	"weida/internal/protocol/routing"
+	"weida/broker/wire/routing"
 )
 
 // Bench holds the flags of the command, and its results.

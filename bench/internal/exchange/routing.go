@@ -10,7 +10,7 @@ import (
 	"weida/bench/internal/cluster"
 	"weida/bench/internal/drivers"
 	"weida/bench/internal/report"
-	"weida/internal/protocol/routing"
+	"weida/broker/wire/routing"
 )
 
 // The numbers of bindings that the target assumes.

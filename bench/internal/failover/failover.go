@@ -16,7 +16,7 @@ import (
 	"weida/bench/internal/report"
 	"weida/bench/internal/runner"
 	"weida/broker/client"
-	"weida/internal/testbed/relay"
+	"weida/fuzz/testbed/relay"
 )
 
 // Bench holds the flags of the command, and its results.

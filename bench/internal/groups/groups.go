@@ -17,8 +17,8 @@ import (
 	"weida/bench/internal/runner"
 	"weida/broker/client"
 	"weida/broker/control"
-	"weida/internal/testbed"
-	"weida/internal/testbed/latency"
+	"weida/fuzz/testbed"
+	"weida/fuzz/testbed/latency"
 )
 
 // Bench holds the flags of the command.

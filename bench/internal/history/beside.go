@@ -16,7 +16,7 @@ import (
 	"weida/bench/internal/runner"
 	"weida/broker/client"
 	"weida/broker/wire"
-	"weida/internal/testbed"
+	"weida/fuzz/testbed"
 )
 
 // purgeWaitMax limits the wait for the removal of a purged stream's files.

@@ -14,8 +14,8 @@ import (
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
-	"weida/internal/testbed"
-	"weida/internal/testbed/rabbitmq"
+	"weida/fuzz/testbed"
+	"weida/fuzz/testbed/rabbitmq"
 )
 
 // Bench holds the flags of the command.

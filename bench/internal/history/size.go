@@ -16,8 +16,8 @@ import (
 	"weida/bench/internal/report"
 	"weida/bench/internal/runner"
 	"weida/bench/internal/store"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/status"
+	"weida/broker/api/adminclient"
+	"weida/broker/api/status"
 	"weida/segment"
 	"weida/wal"
 )

@@ -12,9 +12,9 @@ import (
 	"weida/bench/internal/cluster"
 	"weida/bench/internal/report"
 	"weida/bench/internal/runner"
+	"weida/broker/api/adminclient"
 	"weida/broker/control"
-	"weida/internal/admin/adminclient"
-	"weida/internal/protocol/password"
+	"weida/broker/control/password"
 )
 
 // Bench holds the flags of the command.

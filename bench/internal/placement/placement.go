@@ -10,10 +10,10 @@ import (
 	"weida/bench/internal/cluster"
 	"weida/bench/internal/load"
 	"weida/bench/internal/runner"
+	"weida/broker/api/adminclient"
 	"weida/broker/client"
 	"weida/broker/control"
-	"weida/internal/admin/adminclient"
-	"weida/internal/testbed/latency"
+	"weida/fuzz/testbed/latency"
 )
 
 // Bench holds the flags of the command.

@@ -11,9 +11,9 @@ import (
 	"weida/bench/internal/cluster"
 	"weida/bench/internal/runner"
 	"weida/broker/client"
+	"weida/fuzz/testbed/latency"
+	"weida/fuzz/testbed/relay"
 	"weida/internal/lists"
-	"weida/internal/testbed/latency"
-	"weida/internal/testbed/relay"
 )
 
 // slowGrace is how long a cluster has to take the leadership from a slow node.

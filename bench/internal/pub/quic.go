@@ -17,7 +17,7 @@ import (
 	"weida/bench/internal/runner"
 	"weida/broker/endpoint"
 	"weida/broker/wire"
-	"weida/internal/testbed"
+	"weida/fuzz/testbed"
 )
 
 // The QUIC probes measure the transport alone, between two processes, with the broker's keys and settings but without

@@ -10,7 +10,7 @@ import (
 
 	"weida/bench/internal/report"
 	"weida/bench/internal/runner"
-	"weida/internal/testbed/usage"
+	"weida/fuzz/testbed/usage"
 )
 
 // Memory is the memory and disk cost of messages and idle groups.

@@ -13,7 +13,7 @@ import (
 	"weida/bench/internal/drivers"
 	"weida/bench/internal/runner"
 	"weida/broker/control"
-	"weida/internal/testbed/rabbitmq"
+	"weida/fuzz/testbed/rabbitmq"
 )
 
 // sweepBroker is weida or a rival. Its driver is the command `PROGRAM child KIND --dir DIR QUEUES FLAGS...`.

@@ -17,12 +17,12 @@ import (
 	"weida/bench/internal/load"
 	"weida/bench/internal/report"
 	"weida/bench/internal/runner"
+	"weida/broker/api/adminclient"
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/queue"
-	"weida/internal/admin/adminclient"
-	"weida/internal/testbed"
-	"weida/internal/testbed/latency"
+	"weida/fuzz/testbed"
+	"weida/fuzz/testbed/latency"
 )
 
 // Bench holds the flags of the command.

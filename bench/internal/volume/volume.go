@@ -19,9 +19,9 @@ import (
 	"weida/bench/internal/report"
 	"weida/bench/internal/runner"
 	"weida/bench/internal/traffic"
-	"weida/internal/admin/status"
+	"weida/broker/api/status"
+	"weida/fuzz/testbed"
 	"weida/internal/lists"
-	"weida/internal/testbed"
 )
 
 // Bench holds the flags of the command, and its results.

@@ -5,9 +5,9 @@ import (
 	"context"
 	"time"
 
+	"weida/broker/api/status"
 	"weida/broker/control"
 	"weida/broker/wire"
-	"weida/internal/admin/status"
 )
 
 // IdleNode is an admin.Node that has nothing to report, and refuses every change. A fake node embeds it, and replaces

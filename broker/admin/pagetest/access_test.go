@@ -23,8 +23,8 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"weida/broker/endpoint"
-	"weida/internal/testbed"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed"
+	"weida/fuzz/testbed/tier"
 )
 
 // installation is a cluster of three processes from `weida init`.

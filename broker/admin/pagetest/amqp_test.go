@@ -10,8 +10,8 @@ import (
 
 	"weida/broker"
 	"weida/broker/control"
-	"weida/internal/testbed/inprocess"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/inprocess"
+	"weida/fuzz/testbed/tier"
 )
 
 func TestBrowserAMQP(t *testing.T) {

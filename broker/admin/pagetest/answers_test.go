@@ -10,9 +10,9 @@ import (
 	"testing"
 
 	"weida/broker/admin"
+	"weida/broker/api/status"
 	"weida/broker/control"
-	"weida/internal/admin/status"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 // The page shows what a small cluster does not produce: a redrive of several requests, and a connector to a broker.

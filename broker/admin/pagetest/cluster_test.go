@@ -12,7 +12,7 @@ import (
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
-	"weida/internal/testbed/inprocess"
+	"weida/fuzz/testbed/inprocess"
 )
 
 // cluster is some nodes and a client of theirs. The page comes from n1.

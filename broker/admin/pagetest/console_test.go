@@ -18,9 +18,9 @@ import (
 
 	"weida/broker"
 	"weida/broker/control"
+	"weida/fuzz/testbed"
+	"weida/fuzz/testbed/tier"
 	"weida/internal/host/certs"
-	"weida/internal/testbed"
-	"weida/internal/testbed/tier"
 )
 
 // operator is the client whose rights the tests change.

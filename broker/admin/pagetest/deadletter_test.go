@@ -9,7 +9,7 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/control"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 // The view of a queue says why its dead letters wait, and an edit keeps its virtual host.

@@ -7,7 +7,7 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/control"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 func TestBrowserDefaults(t *testing.T) {

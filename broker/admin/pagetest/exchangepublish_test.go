@@ -10,8 +10,8 @@ import (
 
 	"weida/broker"
 	"weida/broker/control"
-	"weida/internal/testbed/inprocess"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/inprocess"
+	"weida/fuzz/testbed/tier"
 )
 
 // A message goes from the view of an exchange to an AMQP consumer, whose connection has a view, and then dies.

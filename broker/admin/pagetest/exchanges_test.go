@@ -10,7 +10,7 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"weida/broker/control"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 // An admin gives a client permissions on exchanges. The client then creates, binds, unbinds and deletes, and is offered

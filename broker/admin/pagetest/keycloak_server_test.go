@@ -16,9 +16,9 @@ import (
 	"testing"
 	"time"
 
+	"weida/fuzz/testbed"
+	"weida/fuzz/testbed/testca"
 	"weida/internal/host/webclient"
-	"weida/internal/testbed"
-	"weida/internal/testbed/testca"
 )
 
 // keycloak is a real Keycloak on loopback, from `.ci/install keycloak`.

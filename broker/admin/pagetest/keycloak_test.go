@@ -18,10 +18,10 @@ import (
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"weida/broker/control"
+	"weida/fuzz/testbed"
+	"weida/fuzz/testbed/issuer"
+	"weida/fuzz/testbed/tier"
 	"weida/internal/host/webclient"
-	"weida/internal/testbed"
-	"weida/internal/testbed/issuer"
-	"weida/internal/testbed/tier"
 )
 
 // workerLifetime is that of the tokens of the client worker in testdata/keycloak/realm.json.in.

@@ -14,9 +14,9 @@ import (
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
-	"weida/internal/protocol/schedule"
-	"weida/internal/testbed/inprocess"
-	"weida/internal/testbed/tier"
+	"weida/broker/wire/schedule"
+	"weida/fuzz/testbed/inprocess"
+	"weida/fuzz/testbed/tier"
 )
 
 // An operator stops a queue, frees what a hung worker holds, and takes out single messages, matches and a group.

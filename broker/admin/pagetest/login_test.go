@@ -13,7 +13,7 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"weida/broker/admin"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 // The page takes a token from its address or its form, keeps it across a reload, and asks again when it ends.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/chromedp/chromedp"
 
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 // inSearch lists the matching elements of the search dialog, which is in a shadow root.

@@ -16,9 +16,9 @@ import (
 
 	"weida/broker/admin"
 	"weida/broker/admin/admintest"
+	"weida/broker/api/status"
 	"weida/broker/control"
-	"weida/internal/admin/status"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 // fakeNode owns queues q00000, q00001 …, each with as many messages as its number says.

@@ -10,7 +10,7 @@ import (
 
 	"weida/broker/admin"
 	"weida/broker/control"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 // The charts have the load from before the console was opened. A node's page shows another node.

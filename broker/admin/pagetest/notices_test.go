@@ -10,7 +10,7 @@ import (
 
 	"weida/broker"
 	"weida/broker/control"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 func TestBrowserFullQueueWithAnAMQPMessage(t *testing.T) {

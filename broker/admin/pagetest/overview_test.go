@@ -12,7 +12,7 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/control"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 // The overview follows a cluster under load, and through the loss of a node.

@@ -9,8 +9,8 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"weida/broker/control"
-	"weida/internal/protocol/password"
-	"weida/internal/testbed/tier"
+	"weida/broker/control/password"
+	"weida/fuzz/testbed/tier"
 )
 
 // The console adds a client with a password, changes that, and logs in with it.

@@ -13,7 +13,7 @@ import (
 	"testing"
 
 	"weida/broker/admin"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 // otherRelease is a node of another release than the page. It does not say who the user is, and its queues have a field

@@ -15,9 +15,9 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"weida/broker/control"
-	"weida/internal/testbed"
-	"weida/internal/testbed/issuer"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed"
+	"weida/fuzz/testbed/issuer"
+	"weida/fuzz/testbed/tier"
 )
 
 // ssoNode is one node from `weida init` with every port that takes a token. It has the admin ops, and the client shop

@@ -13,7 +13,7 @@ import (
 	"weida/broker"
 	"weida/broker/client"
 	"weida/broker/control"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 // These tests check that the console shows what is true, and asks what the command line asks.

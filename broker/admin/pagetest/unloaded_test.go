@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"weida/broker/admin"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 func TestBrowserScriptFailsToLoad(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/wire"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/virtual"
 )
 
 // answerAll answers every PUBLISH, with one range per read. It does not allocate, so only the client and QUIC are

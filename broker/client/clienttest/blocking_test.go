@@ -11,7 +11,7 @@ import (
 	"weida/broker/client"
 	"weida/broker/endpoint"
 	"weida/broker/wire"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/virtual"
 )
 
 // Unread bodies do not use up the connection's flow-control window.

@@ -13,9 +13,9 @@ import (
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/endpoint"
-	"weida/broker/internal/channel"
+	"weida/broker/endpoint/channel"
 	"weida/broker/wire"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/virtual"
 )
 
 // A scripted broker has no channels, like a released node. These tests run once more with one that has them.

@@ -7,8 +7,8 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/wire"
+	"weida/fuzz/testbed/virtual"
 	"weida/internal/host/socket"
-	"weida/internal/testbed/virtual"
 )
 
 // A producer without an id sends a refused and an unread message to the next leader, if the last one says that it has

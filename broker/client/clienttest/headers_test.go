@@ -14,8 +14,8 @@ import (
 	"weida/broker/control"
 	"weida/broker/queue"
 	"weida/broker/wire"
-	"weida/internal/testbed/tier"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/tier"
+	"weida/fuzz/testbed/virtual"
 	"weida/segment"
 )
 

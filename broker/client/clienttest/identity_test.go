@@ -8,7 +8,7 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/wire"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/virtual"
 )
 
 // identified opens a producer with an id, whose queue remembers the sequences [low, next). By default it does not

@@ -6,7 +6,7 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/wire"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/virtual"
 )
 
 // sendOne sends a message and returns where its result arrives.

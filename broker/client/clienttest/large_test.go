@@ -18,7 +18,7 @@ import (
 	"weida/broker/client"
 	"weida/broker/endpoint"
 	"weida/broker/wire"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/virtual"
 )
 
 func digestOf(b []byte) [16]byte { return xxh3.Hash128(b).Bytes() }

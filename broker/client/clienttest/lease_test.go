@@ -8,7 +8,7 @@ import (
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/virtual"
 )
 
 // Receipts of other queues are stale, and do not keep the others of the call from being settled.

@@ -6,7 +6,7 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/wire"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/virtual"
 )
 
 func (h *realNode) fill(c *client.Client, bodies ...[]byte) {

@@ -12,7 +12,7 @@ import (
 	"weida/broker/client"
 	"weida/broker/endpoint"
 	"weida/broker/wire"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/virtual"
 )
 
 var (

@@ -13,7 +13,7 @@ import (
 	"weida/broker/endpoint"
 	"weida/broker/wire"
 	"weida/fsync"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/virtual"
 )
 
 // mockCluster is a set of mock nodes on real QUIC, each with its own key and address. The test sets each node's

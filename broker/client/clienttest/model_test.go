@@ -12,10 +12,10 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/endpoint"
-	"weida/broker/internal/bodystream"
+	"weida/broker/endpoint/bodystream"
 	"weida/broker/wire"
 	"weida/fsync"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/virtual"
 )
 
 // model is a broker on real QUIC with one queue. It records what it stored for which producer, and drops its

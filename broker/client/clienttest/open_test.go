@@ -10,9 +10,9 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/endpoint"
-	"weida/broker/internal/transport"
+	"weida/broker/endpoint/transport"
 	"weida/broker/wire"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/virtual"
 )
 
 // The first node redirects to a leader that has just died. Opening waits for the election, even for a stream that would

@@ -11,8 +11,8 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/endpoint"
-	"weida/internal/testbed/tier"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/tier"
+	"weida/fuzz/testbed/virtual"
 )
 
 // One client has far more producers and consumers than one connection has streams. They all go on after a restart of

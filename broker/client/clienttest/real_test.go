@@ -10,8 +10,8 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/wire"
-	"weida/internal/testbed/tier"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/tier"
+	"weida/fuzz/testbed/virtual"
 )
 
 // Small, large, empty and broken messages on one connection leak no stream and no slot of a window.

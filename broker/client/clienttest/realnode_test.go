@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"weida/broker/control"
-	"weida/internal/testbed/inprocess"
+	"weida/fuzz/testbed/inprocess"
 )
 
 // realNode is a real node with the queue "demo". Its client is an admin.

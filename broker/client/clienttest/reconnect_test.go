@@ -11,7 +11,7 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/wire"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/virtual"
 )
 
 // reopened takes the client's next connection and the stream that it opens again in place of a lost one.

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"weida/broker/wire"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/virtual"
 )
 
 // A broker may stop a request's stream once it has read the request. Its response still counts, although closing the

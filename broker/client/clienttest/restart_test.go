@@ -9,7 +9,7 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/wire"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/virtual"
 )
 
 // A real node restarts under a producer with an id and a durable consumer. Every message is stored once, confirmed and

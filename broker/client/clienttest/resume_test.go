@@ -9,7 +9,7 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/wire"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/virtual"
 )
 
 func openedAt(delivered, limit uint64) *wire.Opened {

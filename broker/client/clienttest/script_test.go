@@ -9,10 +9,10 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/endpoint"
-	"weida/broker/internal/bodystream"
+	"weida/broker/endpoint/bodystream"
 	"weida/broker/wire"
 	"weida/fsync"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/virtual"
 )
 
 // testTimeout only ends a test that hangs.

@@ -1,5 +1,5 @@
 package clienttest_test
 
-import "weida/internal/testbed/testseed"
+import "weida/fuzz/testbed/testseed"
 
 func init() { testseed.FixRapid() }

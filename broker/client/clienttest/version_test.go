@@ -8,7 +8,7 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/wire"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/virtual"
 )
 
 // unknown takes a stream that must start with a frame of that type, and ends it as an older release does.

@@ -11,16 +11,16 @@ import (
 	"time"
 
 	"weida/broker"
+	"weida/broker/api/status"
 	"weida/broker/client"
 	"weida/broker/connector"
 	"weida/broker/connector/driver"
 	"weida/broker/control"
 	"weida/broker/wire"
-	"weida/internal/admin/status"
+	"weida/broker/wire/copies"
+	"weida/fuzz/testbed/inprocess"
+	"weida/fuzz/testbed/virtual"
 	"weida/internal/host/wait"
-	"weida/internal/protocol/copies"
-	"weida/internal/testbed/inprocess"
-	"weida/internal/testbed/virtual"
 )
 
 // routedRig is a cluster that runs the source "in" itself. The topic exchange "x" leads the keys a.* to the queue "a",

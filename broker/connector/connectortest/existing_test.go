@@ -8,7 +8,7 @@ import (
 	"weida/broker/connector"
 	"weida/fsync"
 	"weida/fsync/faultfs"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/virtual"
 )
 
 // A sink flushes what its file already holds before it records the file's end. Otherwise a power cut could leave the

@@ -12,9 +12,9 @@ import (
 	"weida/broker/connector/driver"
 	"weida/broker/control"
 	"weida/broker/wire"
+	"weida/fuzz/testbed/tier"
+	"weida/fuzz/testbed/virtual"
 	"weida/internal/host/wait"
-	"weida/internal/testbed/tier"
-	"weida/internal/testbed/virtual"
 )
 
 func (u *run) untilMoved(n uint64) connector.Status {

@@ -8,8 +8,8 @@ import (
 
 	"weida/broker/connector"
 	"weida/broker/control"
-	"weida/internal/testbed/tier"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/tier"
+	"weida/fuzz/testbed/virtual"
 )
 
 func TestRemoteSinkConnectsAgainIfNothingIsConfirmed(t *testing.T) {

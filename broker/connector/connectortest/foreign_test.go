@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"weida/broker/connector"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/virtual"
 )
 
 // A sink that stops at a foreign file says to move it away, and goes on when that is done.

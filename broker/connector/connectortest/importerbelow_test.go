@@ -6,8 +6,8 @@ import (
 
 	"weida/broker/connector"
 	"weida/broker/control"
-	"weida/internal/testbed/inprocess"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/inprocess"
+	"weida/fuzz/testbed/virtual"
 )
 
 func TestRemoteSourceAcknowledgesNothingBelowItsEvidence(t *testing.T) {

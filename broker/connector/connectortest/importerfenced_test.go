@@ -10,7 +10,7 @@ import (
 	"weida/broker/connector/driver"
 	"weida/broker/control"
 	"weida/broker/wire"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/virtual"
 )
 
 // takeLocked adds the messages "taken" and "later". Another instance takes the first from under a connection.

@@ -6,7 +6,7 @@ import (
 
 	"weida/broker/connector/driver"
 	"weida/broker/control"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/virtual"
 )
 
 func TestFinalErrorIsNotRetried(t *testing.T) {

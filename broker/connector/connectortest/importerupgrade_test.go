@@ -8,8 +8,8 @@ import (
 	"weida/broker/connector"
 	"weida/broker/connector/driver"
 	"weida/broker/wire"
-	"weida/internal/rabbitspec/header"
-	"weida/internal/testbed/virtual"
+	"weida/broker/wire/amqp/header"
+	"weida/fuzz/testbed/virtual"
 )
 
 // A source that resumes compares its last message with the stored one. An earlier release stored that without a group.

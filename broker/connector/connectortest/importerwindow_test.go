@@ -6,7 +6,7 @@ import (
 
 	"weida/broker/connector"
 	"weida/broker/connector/driver"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/virtual"
 )
 
 // slowAcks is a memory whose acknowledgements wait until release is closed.

@@ -14,9 +14,9 @@ import (
 	"weida/broker/client"
 	"weida/broker/connector"
 	"weida/broker/control"
+	"weida/fuzz/testbed/testseed"
+	"weida/fuzz/testbed/tier"
 	"weida/internal/host/wait"
-	"weida/internal/testbed/testseed"
-	"weida/internal/testbed/tier"
 )
 
 // errand is what a child process runs.

@@ -6,12 +6,12 @@ import (
 	"strings"
 	"testing"
 
+	"weida/broker/api/status"
 	"weida/broker/connector"
 	"weida/broker/connector/driver"
 	"weida/broker/control"
-	"weida/internal/admin/status"
-	"weida/internal/testbed/inprocess"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/inprocess"
+	"weida/fuzz/testbed/virtual"
 )
 
 // recalled is what a source's start has shown.

@@ -5,7 +5,7 @@ import (
 
 	"weida/broker/connector"
 	"weida/broker/control"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/virtual"
 )
 
 // Clusters take turns with one connector directory. Each sink keeps what the others have written, whether or not they

@@ -8,8 +8,8 @@ import (
 	"weida/broker/control"
 	"weida/fsync"
 	"weida/fsync/faultfs"
+	"weida/fuzz/testbed/virtual"
 	"weida/internal/host/wait"
-	"weida/internal/testbed/virtual"
 )
 
 func (r *rig) setPolicy(p control.DeliveryPolicy) {

@@ -13,8 +13,8 @@ import (
 	"weida/broker/connector"
 	"weida/broker/control"
 	"weida/broker/wire"
+	"weida/fuzz/testbed/inprocess"
 	"weida/internal/host/wait"
-	"weida/internal/testbed/inprocess"
 )
 
 // rig is a cluster with the queue "q", and a directory for connectors.

@@ -9,7 +9,7 @@ import (
 	"weida/broker/control"
 	"weida/fsync"
 	"weida/fsync/faultfs"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/virtual"
 )
 
 func (r *rig) rename(from, to string) {

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"weida/broker/connector"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/virtual"
 
 	"weida/broker/client"
 	"weida/broker/control"

@@ -10,7 +10,7 @@ import (
 	"weida/broker/connector"
 	"weida/broker/control"
 	"weida/broker/wire"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/virtual"
 )
 
 // Every finished line is published once, in order, whatever its length; the file is followed.

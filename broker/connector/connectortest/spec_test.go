@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"weida/broker/connector"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/virtual"
 
 	"weida/broker/control"
 )

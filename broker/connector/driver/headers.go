@@ -4,7 +4,7 @@ import (
 	"strconv"
 
 	"weida/broker/wire"
-	"weida/internal/protocol/foreign"
+	"weida/broker/wire/foreign"
 )
 
 // The headers that carry what the protocols have in common. Every driver maps them to its own fields, both ways.

@@ -6,10 +6,10 @@ import (
 	"context"
 
 	"weida/broker/client"
+	"weida/broker/cluster"
 	"weida/broker/endpoint"
-	"weida/broker/internal/cluster"
-	"weida/broker/internal/operations"
-	"weida/broker/internal/session"
+	"weida/broker/operations"
+	"weida/broker/session"
 	"weida/fsync"
 	"weida/raftstore"
 )

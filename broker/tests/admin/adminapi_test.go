@@ -12,8 +12,8 @@ import (
 	"weida/broker/admin"
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
-	"weida/internal/testbed/inprocess"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/inprocess"
+	"weida/fuzz/testbed/virtual"
 )
 
 // A request that arrives as soon as the admin API listens is answered. With -race this detects a node that is not fully

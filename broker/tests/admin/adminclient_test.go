@@ -6,13 +6,13 @@ import (
 	"strings"
 	"testing"
 
+	"weida/broker/api/adminclient"
+	"weida/broker/api/status"
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/status"
-	"weida/internal/testbed/inprocess"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/inprocess"
+	"weida/fuzz/testbed/virtual"
 )
 
 // The typed calls agree with a real node on paths, parameters and responses.

@@ -9,12 +9,12 @@ import (
 	"time"
 
 	"weida/broker"
+	"weida/broker/api/status"
 	"weida/broker/endpoint"
 	"weida/broker/queue"
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
-	"weida/internal/admin/status"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/virtual"
 )
 
 func demoUID(r *rig.Frames) uint64 { return uint64(r.Replica("demo").ID()) }

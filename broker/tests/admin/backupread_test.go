@@ -8,9 +8,9 @@ import (
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
-	"weida/internal/testbed/inprocess"
-	"weida/internal/testbed/relay"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/inprocess"
+	"weida/fuzz/testbed/relay"
+	"weida/fuzz/testbed/virtual"
 )
 
 // Another node may lead by now, and have confirmed messages that the old leader lacks.

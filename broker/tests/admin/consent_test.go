@@ -6,12 +6,12 @@ import (
 	"testing"
 	"time"
 
+	"weida/broker/api/adminclient"
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
-	"weida/internal/admin/adminclient"
-	"weida/internal/testbed/inprocess"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/inprocess"
+	"weida/fuzz/testbed/virtual"
 )
 
 // Each request goes to another node, which must judge by what the others have committed.

@@ -10,7 +10,7 @@ import (
 	"weida/broker/endpoint"
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/virtual"
 )
 
 // A node forwards with the rights of any client, so its open connection must end with its membership.

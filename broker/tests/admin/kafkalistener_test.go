@@ -16,13 +16,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kversion"
 
 	"weida/broker"
+	"weida/broker/api/status"
 	"weida/broker/control"
 	"weida/broker/endpoint"
 	"weida/broker/tests/internal/rig"
-	"weida/internal/admin/status"
+	"weida/fuzz/testbed/inprocess"
+	"weida/fuzz/testbed/virtual"
 	"weida/internal/host/socket"
-	"weida/internal/testbed/inprocess"
-	"weida/internal/testbed/virtual"
 )
 
 // franz-go reads the values of `quorum describe` through each node that has a listener, in each released version.

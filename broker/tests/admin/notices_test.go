@@ -9,13 +9,13 @@ import (
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"weida/broker"
+	"weida/broker/api/status"
 	"weida/broker/control"
-	"weida/broker/internal/traffic"
+	"weida/broker/queue/traffic"
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
-	"weida/internal/admin/status"
-	"weida/internal/testbed/inprocess"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/inprocess"
+	"weida/fuzz/testbed/virtual"
 )
 
 // startShop starts a cluster, and opens a channel on its first node for a client that owns the virtual host shop.

@@ -10,10 +10,10 @@ import (
 	"testing"
 
 	"weida/broker"
+	"weida/broker/api/status"
 	"weida/broker/control"
 	"weida/broker/tests/internal/rig"
-	"weida/internal/admin/status"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/virtual"
 )
 
 // The test is not parallel, because it measures the allocations of the whole process.

@@ -7,13 +7,13 @@ import (
 	"sync"
 	"testing"
 
+	"weida/broker/access"
 	"weida/broker/control"
 	"weida/broker/endpoint"
-	"weida/broker/internal/access"
-	"weida/broker/internal/channel"
+	"weida/broker/endpoint/channel"
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/virtual"
 )
 
 // frameCase is a frame type, as the first frame of a stream.

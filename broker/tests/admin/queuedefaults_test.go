@@ -11,11 +11,11 @@ import (
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"weida/broker"
+	"weida/broker/api/adminclient"
 	"weida/broker/control"
 	"weida/broker/tests/internal/rig"
-	"weida/internal/admin/adminclient"
-	"weida/internal/testbed/inprocess"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/inprocess"
+	"weida/fuzz/testbed/virtual"
 )
 
 func shopDefaults(attempts uint64) *adminclient.Manifest {

@@ -14,13 +14,13 @@ import (
 	"time"
 
 	"weida/broker"
+	"weida/broker/api/adminclient"
+	"weida/broker/cluster/registry"
 	"weida/broker/control"
 	"weida/broker/endpoint"
-	"weida/broker/internal/registry"
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
-	"weida/internal/admin/adminclient"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/virtual"
 )
 
 // Connecting, publishing and consuming never make a queue.

@@ -4,10 +4,10 @@ import (
 	"fmt"
 	"testing"
 
+	"weida/broker/api/status"
 	"weida/broker/control"
 	"weida/broker/tests/internal/rig"
-	"weida/internal/admin/status"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/virtual"
 )
 
 func awaitUnsettled(r *rig.HTTP, queue string, n uint64) (leader int) {

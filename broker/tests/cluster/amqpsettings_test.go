@@ -9,8 +9,8 @@ import (
 	"weida/broker"
 	"weida/broker/control"
 	"weida/broker/tests/internal/rig"
-	"weida/internal/testbed/inprocess"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/inprocess"
+	"weida/fuzz/testbed/virtual"
 )
 
 func TestUpgradedClusterKeepsTheGlobalPrefetchCount(t *testing.T) {

@@ -6,8 +6,8 @@ import (
 	"weida/broker"
 	"weida/broker/control"
 	"weida/broker/tests/internal/rig"
-	"weida/internal/testbed/inprocess"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/inprocess"
+	"weida/fuzz/testbed/virtual"
 )
 
 // A program written for version 8 may cancel its consumer and consume again without a declare.

@@ -8,8 +8,8 @@ import (
 
 	"weida/broker"
 	"weida/broker/tests/internal/rig"
-	"weida/internal/testbed/inprocess"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/inprocess"
+	"weida/fuzz/testbed/virtual"
 )
 
 // A program written for version 8 may rely on priorities that it has not declared.

@@ -13,9 +13,9 @@ import (
 	"weida/broker"
 	"weida/broker/control"
 	"weida/broker/tests/internal/rig"
-	"weida/internal/testbed/inprocess"
-	"weida/internal/testbed/relay"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/inprocess"
+	"weida/fuzz/testbed/relay"
+	"weida/fuzz/testbed/virtual"
 )
 
 // changesOf returns the preparation and the request for each kind of change.

@@ -8,8 +8,8 @@ import (
 
 	"weida/broker"
 	"weida/broker/tests/internal/rig"
-	"weida/internal/testbed/inprocess"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/inprocess"
+	"weida/fuzz/testbed/virtual"
 )
 
 // Watermill refuses a message with an integer header, so it never ends if its redelivery has x-delivery-count.

@@ -15,8 +15,8 @@ import (
 	"weida/broker/endpoint"
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
-	"weida/internal/testbed/tier"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/tier"
+	"weida/fuzz/testbed/virtual"
 )
 
 // Publish has no producer id. It is refused at no transfer or restart, directly or through a node that forwards, and

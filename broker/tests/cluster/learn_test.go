@@ -8,7 +8,7 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/tests/internal/rig"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/virtual"
 )
 
 // Clients whose context names only n1 keep working after n1 has left: an idle one, a worker, and a new process.

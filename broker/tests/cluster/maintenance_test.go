@@ -21,8 +21,8 @@ import (
 	"weida/broker/queue"
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
-	"weida/internal/testbed/tier"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/tier"
+	"weida/fuzz/testbed/virtual"
 )
 
 func setReplicas(m *rig.Maintained, n int) {

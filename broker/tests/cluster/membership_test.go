@@ -8,11 +8,11 @@ import (
 	"time"
 
 	"weida/broker"
+	"weida/broker/api/status"
 	"weida/broker/control"
-	"weida/broker/peer"
+	"weida/broker/endpoint/peer"
 	"weida/broker/tests/internal/rig"
-	"weida/internal/admin/status"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/virtual"
 )
 
 // All ports change, and the first attempts fail because the others are not up yet. Only n1's node file has the new

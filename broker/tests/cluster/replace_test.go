@@ -10,13 +10,13 @@ import (
 	"testing"
 
 	"weida/broker"
+	"weida/broker/api/status"
 	"weida/broker/client"
 	"weida/broker/control"
-	"weida/broker/peer"
+	"weida/broker/endpoint/peer"
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
-	"weida/internal/admin/status"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/virtual"
 	"weida/raftstore"
 )
 

@@ -13,7 +13,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/virtual"
 )
 
 // A node whose registry does not yet say that a replica was created must not create it again when its directory is

@@ -11,15 +11,15 @@ import (
 	"time"
 
 	"weida/broker"
+	"weida/broker/api/status"
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
 	"weida/fsync"
 	"weida/fsync/faultfs"
-	"weida/internal/admin/status"
-	"weida/internal/testbed/inprocess"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/inprocess"
+	"weida/fuzz/testbed/virtual"
 )
 
 // slowStart is a cluster in which the logs of the idle queues do not open until finish is called. The other queues

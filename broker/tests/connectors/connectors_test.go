@@ -11,11 +11,11 @@ import (
 
 	"weida/broker"
 	"weida/broker/admin"
+	"weida/broker/api/status"
 	"weida/broker/control"
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
-	"weida/internal/admin/status"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/virtual"
 )
 
 // A file goes line by line into a replicated queue and out of it into another file, by connectors that the registry

@@ -9,8 +9,8 @@ import (
 	"weida/broker/connector/driver"
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
-	"weida/internal/testbed/inprocess"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/inprocess"
+	"weida/fuzz/testbed/virtual"
 )
 
 // fakeQueue is a fakeBroker whose messages have no positions.

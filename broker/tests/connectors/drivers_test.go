@@ -12,12 +12,12 @@ import (
 	"testing"
 
 	"weida/broker"
+	"weida/broker/api/status"
 	"weida/broker/connector/driver"
 	"weida/broker/control"
 	"weida/broker/tests/internal/rig"
-	"weida/internal/admin/status"
-	"weida/internal/testbed/inprocess"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/inprocess"
+	"weida/fuzz/testbed/virtual"
 )
 
 // bridgeRig is a cluster without a directory for connectors, beside a fake broker.

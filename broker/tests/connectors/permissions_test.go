@@ -8,11 +8,11 @@ import (
 	"testing"
 
 	"weida/broker"
+	"weida/broker/api/status"
 	"weida/broker/control"
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
-	"weida/internal/admin/status"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/virtual"
 )
 
 // A source passes on the headers of another broker, where anyone may have written them.

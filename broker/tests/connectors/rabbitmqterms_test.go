@@ -11,15 +11,15 @@ import (
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"weida/broker"
+	"weida/broker/api/adminclient"
 	"weida/broker/client"
 	"weida/broker/connector/driver"
+	"weida/broker/connector/rabbitmq"
 	"weida/broker/control"
+	"weida/broker/rabbit/definitions"
+	"weida/broker/rabbit/rabbitspec"
 	"weida/broker/wire"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/definitions"
-	"weida/internal/connectors/rabbitmq"
-	"weida/internal/rabbitspec"
-	"weida/internal/testbed/inprocess"
+	"weida/fuzz/testbed/inprocess"
 )
 
 // The listener, the import and a connector's source must make the same of RabbitMQ's terms. The source dials a real

@@ -10,8 +10,8 @@ import (
 	"weida/broker"
 	"weida/broker/control"
 	"weida/broker/tests/internal/rig"
-	"weida/internal/testbed/inprocess"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/inprocess"
+	"weida/fuzz/testbed/virtual"
 )
 
 // An election takes many seconds on slow disks, and the planned leader would be no faster.

@@ -5,14 +5,14 @@ import (
 	"testing"
 	"time"
 
+	"weida/broker/api/adminclient"
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
-	"weida/internal/admin/adminclient"
-	"weida/internal/testbed/inprocess"
-	"weida/internal/testbed/relay"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/inprocess"
+	"weida/fuzz/testbed/relay"
+	"weida/fuzz/testbed/virtual"
 )
 
 // expireRouted publishes the message with a number. It dies at once, and has a routing key.

@@ -13,8 +13,8 @@ import (
 	"weida/broker/tests/internal/rig"
 	"weida/fsync"
 	"weida/fsync/faultfs"
-	"weida/internal/testbed/inprocess"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/inprocess"
+	"weida/fuzz/testbed/virtual"
 )
 
 // delayArguments are those of a queue that passes its messages to the queue "tasks" after a delay.

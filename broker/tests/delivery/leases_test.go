@@ -9,15 +9,15 @@ import (
 	"testing"
 	"time"
 
+	"weida/broker/access"
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/endpoint"
-	"weida/broker/internal/access"
 	"weida/broker/queue"
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
-	"weida/internal/testbed/inprocess"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/inprocess"
+	"weida/fuzz/testbed/virtual"
 )
 
 func hasWireCode(err error, code wire.Code) bool {

@@ -8,11 +8,11 @@ import (
 	"testing"
 	"time"
 
+	"weida/broker/api/status"
 	"weida/broker/control"
 	"weida/broker/tests/internal/rig"
-	"weida/internal/admin/status"
-	"weida/internal/testbed/inprocess"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/inprocess"
+	"weida/fuzz/testbed/virtual"
 )
 
 func TestSearchHasAllConditionsOnEveryNode(t *testing.T) {

@@ -8,8 +8,8 @@ import (
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/tests/internal/rig"
-	"weida/internal/testbed/inprocess"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/inprocess"
+	"weida/fuzz/testbed/virtual"
 )
 
 func TestDelayedMessageDoesNotHideTheAgeOfReadyOnes(t *testing.T) {

@@ -9,11 +9,11 @@ import (
 	"weida/broker"
 	"weida/broker/client"
 	"weida/broker/control"
-	"weida/broker/engine"
 	"weida/broker/queue"
+	"weida/broker/queue/engine"
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/virtual"
 )
 
 // A queue is ready only when its log has the policy, so that its first message is treated as all others are.

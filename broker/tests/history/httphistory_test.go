@@ -8,12 +8,12 @@ import (
 	"testing"
 
 	"weida/broker/admin"
+	"weida/broker/admin/httpmsg"
+	"weida/broker/api/status"
 	"weida/broker/control"
-	"weida/broker/internal/httpmsg"
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
-	"weida/internal/admin/status"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/virtual"
 )
 
 // newHTTPStream returns a rig that also has the stream s, with some messages.

@@ -13,15 +13,15 @@ import (
 
 	"weida/broker"
 	"weida/broker/admin"
+	"weida/broker/api/status"
 	"weida/broker/client"
 	"weida/broker/control"
-	"weida/broker/engine"
+	"weida/broker/queue/engine"
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
 	"weida/fsync"
 	"weida/fsync/memfs"
-	"weida/internal/admin/status"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/virtual"
 )
 
 const onAudit = rig.OnStream + "/readers/audit"

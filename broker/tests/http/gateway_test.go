@@ -10,11 +10,11 @@ import (
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/endpoint"
-	"weida/broker/internal/gateway"
+	"weida/broker/session/gateway"
 	"weida/broker/wire"
+	"weida/fuzz/testbed/inprocess"
+	"weida/fuzz/testbed/virtual"
 	"weida/internal/host/memory"
-	"weida/internal/testbed/inprocess"
-	"weida/internal/testbed/virtual"
 )
 
 // newGateway returns a gateway to a node with the queue q. Every caller has the same key there.

@@ -10,10 +10,10 @@ import (
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/endpoint"
-	"weida/broker/internal/gateway"
+	"weida/broker/session/gateway"
 	"weida/broker/wire"
-	"weida/internal/testbed/inprocess"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/inprocess"
+	"weida/fuzz/testbed/virtual"
 )
 
 func publishOne(ctx context.Context, g *gateway.Gateway, queue string, want wire.Want, body string) client.Result {

@@ -8,7 +8,7 @@ import (
 
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/virtual"
 )
 
 // AMQP consumers get the names in weida-names. The name of a property stays in lower case, where it sets the property.

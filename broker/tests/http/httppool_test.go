@@ -11,11 +11,11 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/endpoint"
-	"weida/broker/internal/gateway"
+	"weida/broker/session/gateway"
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
-	"weida/internal/testbed/tier"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/tier"
+	"weida/fuzz/testbed/virtual"
 )
 
 // A sequence below the highest one gets the same refusal as any other, also from a producer that is opened for it.

@@ -12,13 +12,13 @@ import (
 	"sync"
 	"testing"
 
+	"weida/broker/admin/httpmsg"
 	"weida/broker/client"
 	"weida/broker/control"
-	"weida/broker/internal/httpmsg"
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
-	"weida/internal/testbed/tier"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/tier"
+	"weida/fuzz/testbed/virtual"
 )
 
 func bodyOfMessage(t *testing.T, m httpmsg.Message) []byte {

@@ -14,7 +14,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/virtual"
 )
 
 // bothPorts returns a user of each port of the first node.

@@ -14,9 +14,9 @@ import (
 	"weida/broker/control"
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
+	"weida/fuzz/testbed/inprocess"
+	"weida/fuzz/testbed/virtual"
 	"weida/internal/host/memory"
-	"weida/internal/testbed/inprocess"
-	"weida/internal/testbed/virtual"
 )
 
 // newTinyPoolRig has one node whose pools are smaller than most messages, and the exchange x, which leads to q.

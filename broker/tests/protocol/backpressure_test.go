@@ -8,12 +8,12 @@ import (
 	"testing"
 	"time"
 
-	"weida/broker/internal/session"
 	"weida/broker/queue"
+	"weida/broker/session"
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
-	"weida/internal/testbed/tier"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/tier"
+	"weida/fuzz/testbed/virtual"
 	"weida/segment"
 )
 

@@ -15,8 +15,8 @@ import (
 	"weida/broker/client"
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
-	"weida/internal/testbed/tier"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/tier"
+	"weida/fuzz/testbed/virtual"
 )
 
 // TestOldMessageUnderMany: one old message that nobody settles, and then many that are settled. The disk stays

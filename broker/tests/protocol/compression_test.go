@@ -14,9 +14,9 @@ import (
 	"weida/broker/control"
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
-	"weida/internal/protocol/compression"
-	"weida/internal/testbed/tier"
-	"weida/internal/testbed/virtual"
+	"weida/broker/wire/compression"
+	"weida/fuzz/testbed/tier"
+	"weida/fuzz/testbed/virtual"
 	"weida/segment"
 )
 

@@ -14,15 +14,15 @@ import (
 	"time"
 
 	"weida/broker"
+	"weida/broker/admin/httpmsg"
 	"weida/broker/client"
 	"weida/broker/control"
-	"weida/broker/internal/httpmsg"
-	"weida/broker/internal/session"
+	"weida/broker/session"
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
-	"weida/internal/testbed/inprocess"
-	"weida/internal/testbed/tier"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/inprocess"
+	"weida/fuzz/testbed/tier"
+	"weida/fuzz/testbed/virtual"
 	"weida/segment"
 )
 

@@ -11,13 +11,13 @@ import (
 	"weida/broker"
 	"weida/broker/control"
 	"weida/broker/endpoint"
-	"weida/broker/internal/session"
+	"weida/broker/session"
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
-	"weida/internal/testbed/inprocess"
-	"weida/internal/testbed/testseed"
-	"weida/internal/testbed/tier"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/inprocess"
+	"weida/fuzz/testbed/testseed"
+	"weida/fuzz/testbed/tier"
+	"weida/fuzz/testbed/virtual"
 )
 
 // A consumer that reads nothing cannot hold up a deletion.

@@ -17,13 +17,13 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/control"
-	"weida/broker/internal/liveness"
+	"weida/broker/endpoint/liveness"
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
-	"weida/internal/testbed/inprocess"
-	"weida/internal/testbed/relay"
-	"weida/internal/testbed/tier"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/inprocess"
+	"weida/fuzz/testbed/relay"
+	"weida/fuzz/testbed/tier"
+	"weida/fuzz/testbed/virtual"
 )
 
 // A forger tells a node that its datagram to an address met an ICMP error.

@@ -8,7 +8,7 @@ import (
 
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
-	"weida/internal/testbed/inprocess"
+	"weida/fuzz/testbed/inprocess"
 	"weida/segment"
 )
 

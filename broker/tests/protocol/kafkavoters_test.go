@@ -11,12 +11,12 @@ import (
 	"testing"
 	"time"
 
-	"weida/broker/internal/kafkaquorum"
+	"weida/broker/admin/kafkaquorum"
+	"weida/broker/api/status"
 	"weida/broker/tests/internal/rig"
-	"weida/internal/admin/status"
+	"weida/fuzz/testbed/inprocess"
+	"weida/fuzz/testbed/virtual"
 	"weida/internal/host/socket"
-	"weida/internal/testbed/inprocess"
-	"weida/internal/testbed/virtual"
 	"weida/raftstore"
 )
 

@@ -11,15 +11,15 @@ import (
 	"testing"
 	"time"
 
+	"weida/broker/api/adminclient"
 	"weida/broker/client"
 	"weida/broker/control"
-	"weida/broker/engine"
+	"weida/broker/queue/engine"
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
-	"weida/internal/admin/adminclient"
-	"weida/internal/testbed/inprocess"
-	"weida/internal/testbed/tier"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/inprocess"
+	"weida/fuzz/testbed/tier"
+	"weida/fuzz/testbed/virtual"
 	"weida/segment"
 )
 

@@ -14,11 +14,11 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/control"
-	"weida/broker/internal/session"
+	"weida/broker/session"
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
-	"weida/internal/testbed/tier"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/tier"
+	"weida/fuzz/testbed/virtual"
 	"weida/segment"
 )
 

@@ -11,11 +11,11 @@ import (
 	"github.com/quic-go/quic-go"
 
 	"weida/broker"
-	"weida/broker/internal/session"
+	"weida/broker/session"
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
-	"weida/internal/testbed/inprocess"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/inprocess"
+	"weida/fuzz/testbed/virtual"
 	"weida/segment"
 )
 

@@ -10,7 +10,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/virtual"
 )
 
 // forwardedQueue is a queue that node 0 leads, and a client in the process of node 1.

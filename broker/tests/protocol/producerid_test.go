@@ -9,11 +9,11 @@ import (
 	"weida/broker"
 	"weida/broker/client"
 	"weida/broker/endpoint"
-	"weida/broker/engine"
 	"weida/broker/queue"
+	"weida/broker/queue/engine"
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/virtual"
 )
 
 // The same sequence again gives the evidence of the first message and never a second copy: on the same

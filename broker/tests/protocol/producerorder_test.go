@@ -5,7 +5,7 @@ import (
 
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/virtual"
 )
 
 // A node that forwards a stream may pause, and pass on its messages after the producer has opened another stream.

@@ -11,8 +11,8 @@ import (
 	"weida/broker/control"
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
-	"weida/internal/testbed/inprocess"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/inprocess"
+	"weida/fuzz/testbed/virtual"
 )
 
 // A long message does not fit, and the short ones behind it would. None of them overtakes it, and the next producer is

@@ -14,7 +14,7 @@ import (
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
 	"weida/fsync/faultfs"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/virtual"
 	"weida/raftstore"
 )
 

@@ -8,7 +8,7 @@ import (
 	"weida/broker/wire"
 	"weida/fsync"
 	"weida/fsync/faultfs"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/virtual"
 	"weida/raftstore"
 )
 

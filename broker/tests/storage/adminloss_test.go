@@ -9,12 +9,12 @@ import (
 	"testing"
 
 	"weida/broker/admin"
+	"weida/broker/api/adminclient"
+	"weida/broker/api/status"
 	"weida/broker/control"
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/status"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/virtual"
 )
 
 const acknowledgePath = "/v1/queues/q/acknowledge-loss"

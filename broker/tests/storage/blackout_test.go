@@ -14,16 +14,16 @@ import (
 	"time"
 
 	"weida/broker"
+	"weida/broker/api/adminclient"
+	"weida/broker/api/status"
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
 	"weida/fsync"
 	"weida/fsync/memfs"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/status"
-	"weida/internal/testbed/inprocess"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/inprocess"
+	"weida/fuzz/testbed/virtual"
 )
 
 // blackoutRig is a cluster on memory disks with the written queue q, and a producer with an id.

@@ -10,8 +10,8 @@ import (
 	"weida/broker"
 	"weida/broker/client"
 	"weida/broker/wire"
-	"weida/internal/testbed/inprocess"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/inprocess"
+	"weida/fuzz/testbed/virtual"
 )
 
 // The name's position is beyond the messages that the queue has kept. Its reader is told once, and the next goes on.

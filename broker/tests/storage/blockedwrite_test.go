@@ -10,7 +10,7 @@ import (
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
 	"weida/fsync/faultfs"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/virtual"
 )
 
 // A write or an allocation blocks in two queues on every node. Their messages get no evidence of storage, and queues of

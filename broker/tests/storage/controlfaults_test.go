@@ -14,7 +14,7 @@ import (
 	"weida/broker/wire"
 	"weida/fsync"
 	"weida/fsync/faultfs"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/virtual"
 )
 
 // A full disk only delays a deletion, whether it affects the queue's log, the control log or both.

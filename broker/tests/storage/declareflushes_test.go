@@ -12,8 +12,8 @@ import (
 	"weida/broker"
 	"weida/broker/tests/internal/rig"
 	"weida/fsync"
-	"weida/internal/testbed/inprocess"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/inprocess"
+	"weida/fuzz/testbed/virtual"
 )
 
 // timedFlush is the virtual time of each flush of a timedFS. The time of a request thus counts its flushes in a row.

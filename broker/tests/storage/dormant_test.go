@@ -10,15 +10,15 @@ import (
 	"time"
 
 	"weida/broker"
+	"weida/broker/api/adminclient"
+	"weida/broker/api/status"
 	"weida/broker/client"
+	"weida/broker/cluster/dormant"
 	"weida/broker/control"
-	"weida/broker/internal/dormant"
 	"weida/broker/tests/internal/rig"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/status"
-	"weida/internal/testbed/inprocess"
-	"weida/internal/testbed/virtual"
-	"weida/internal/testhook"
+	"weida/broker/tests/testhook"
+	"weida/fuzz/testbed/inprocess"
+	"weida/fuzz/testbed/virtual"
 )
 
 // idleCluster has the queues "q" and "other", with one message each. Its first node leads them.

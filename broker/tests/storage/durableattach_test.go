@@ -8,7 +8,7 @@ import (
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
 	"weida/fsync/faultfs"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/virtual"
 )
 
 // A power cut must not undo a subscription that its consumer has seen. It could bring back an earlier one with the same

@@ -6,7 +6,7 @@ import (
 	"os"
 	"testing"
 
-	"weida/internal/testbed/inprocess"
+	"weida/fuzz/testbed/inprocess"
 )
 
 // TestMain runs more tests in parallel than a small machine has CPUs, because they wait for flushes. -parallel

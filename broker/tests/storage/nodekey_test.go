@@ -7,8 +7,8 @@ import (
 
 	"weida/broker"
 	"weida/broker/tests/internal/rig"
-	"weida/internal/testbed/tier"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/tier"
+	"weida/fuzz/testbed/virtual"
 )
 
 // giveKey puts one of the rig's key pairs into a node's data directory.

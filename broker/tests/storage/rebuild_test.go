@@ -18,8 +18,8 @@ import (
 	"weida/broker/wire"
 	"weida/fsync"
 	"weida/fsync/faultfs"
-	"weida/internal/testbed/tier"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/tier"
+	"weida/fuzz/testbed/virtual"
 )
 
 // written is the length of a file up to its last byte that is not zero.

@@ -12,17 +12,17 @@ import (
 	"time"
 
 	"weida/broker"
+	"weida/broker/api/status"
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/tests/internal/rig"
+	"weida/broker/tests/testhook"
 	"weida/broker/wire"
 	"weida/fsync"
 	"weida/fsync/memfs"
-	"weida/internal/admin/status"
-	"weida/internal/testbed/inprocess"
-	"weida/internal/testbed/relay"
-	"weida/internal/testbed/virtual"
-	"weida/internal/testhook"
+	"weida/fuzz/testbed/inprocess"
+	"weida/fuzz/testbed/relay"
+	"weida/fuzz/testbed/virtual"
 )
 
 const ringBytes = 4 << 20

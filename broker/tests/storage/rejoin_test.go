@@ -12,13 +12,13 @@ import (
 	"time"
 
 	"weida/broker"
+	"weida/broker/api/status"
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
-	"weida/internal/admin/status"
-	"weida/internal/testbed/tier"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/tier"
+	"weida/fuzz/testbed/virtual"
 )
 
 // A node whose control log or control snapshot is damaged, truncated or gone copies it again under a new replica id,

@@ -15,8 +15,8 @@ import (
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
 	"weida/fsync"
-	"weida/internal/testbed/tier"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/tier"
+	"weida/fuzz/testbed/virtual"
 	"weida/wal"
 )
 

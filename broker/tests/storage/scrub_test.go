@@ -9,12 +9,12 @@ import (
 	"time"
 
 	"weida/broker"
+	"weida/broker/api/status"
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
-	"weida/internal/admin/status"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/virtual"
 )
 
 func termOf(n *broker.Node, queue string) uint64 {

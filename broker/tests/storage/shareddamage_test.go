@@ -8,11 +8,11 @@ import (
 	"time"
 
 	"weida/broker"
+	"weida/broker/api/status"
 	"weida/broker/client"
 	"weida/broker/tests/internal/rig"
-	"weida/internal/admin/status"
-	"weida/internal/testbed/inprocess"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/inprocess"
+	"weida/fuzz/testbed/virtual"
 )
 
 // withNumberedMessages returns the bodies of q. No scrub runs, so a delivery is the first to meet damage.

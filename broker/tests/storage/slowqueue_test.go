@@ -8,10 +8,10 @@ import (
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"weida/broker/control"
-	router "weida/broker/internal/exchange"
+	router "weida/broker/session/exchange"
 	"weida/broker/tests/internal/rig"
 	"weida/fsync/faultfs"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/virtual"
 )
 
 // A burst over AMQP waits for a queue that is only slow. A queue without a leader refuses what exceeds its backlog.

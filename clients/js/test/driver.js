@@ -1,4 +1,4 @@
-// Runs the commands of internal/testbed/driver on the client.
+// Runs the commands of fuzz/testbed/driver on the client.
 import { createInterface } from "node:readline";
 import { BatchError, Client, Reject, RetryAfter } from "../src/index.js";
 

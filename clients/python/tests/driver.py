@@ -1,4 +1,4 @@
-"""Runs the commands of internal/testbed/driver on the client. The argument is one of its forms."""
+"""Runs the commands of fuzz/testbed/driver on the client. The argument is one of its forms."""
 
 import sys
 

@@ -16,9 +16,9 @@ import (
 	"strings"
 	"testing"
 
+	"weida/broker/api/status"
 	"weida/broker/endpoint"
 	"weida/fsync"
-	"weida/internal/admin/status"
 	"weida/wal"
 )
 

@@ -3,7 +3,7 @@ package doctor
 import (
 	"time"
 
-	"weida/internal/admin/status"
+	"weida/broker/api/status"
 	"weida/internal/host/certs"
 )
 

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"weida/internal/admin/wording"
+	"weida/broker/api/wording"
 )
 
 // Verdict is the result of one check.

@@ -1,6 +1,6 @@
 package doctor
 
-import "weida/internal/admin/status"
+import "weida/broker/api/status"
 
 // lacksRedo reports whether the node is known to have no setting redo. A store that has stopped does not show it.
 func lacksRedo(f *Facts) bool { return !f.Redo && (f.Config != "" || f.Store.Absent) }

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"weida/internal/admin/status"
+	"weida/broker/api/status"
 )
 
 var noon = time.Date(2030, 1, 1, 12, 0, 0, 0, time.UTC)

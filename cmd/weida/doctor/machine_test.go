@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 // TestMachineMounts looks at file systems that it makes and mounts as nobody should. It needs loop devices.

@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
+	"weida/broker/api/adminclient"
 	"weida/broker/endpoint"
-	"weida/internal/admin/adminclient"
 )
 
 // API is an admin API, and the keys with which to call it. Without an Identity it is a loopback port.

@@ -12,8 +12,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"weida/broker/cluster/cgroup"
 	"weida/fsync"
-	"weida/internal/host/cgroup"
 )
 
 func probeKernel() Kernel {

@@ -13,10 +13,10 @@ import (
 	"sync"
 	"time"
 
+	"weida/broker/api/adminclient"
 	"weida/broker/endpoint"
 	"weida/broker/wire"
 	"weida/fsync"
-	"weida/internal/admin/adminclient"
 )
 
 const (

@@ -15,11 +15,11 @@ import (
 	"strings"
 
 	"weida/broker/admin"
+	"weida/broker/api/adminclient"
+	"weida/broker/api/status"
 	"weida/broker/control"
 	"weida/broker/endpoint"
 	"weida/broker/wire"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/status"
 	"weida/internal/text/input/document"
 )
 

@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"io"
 
+	"weida/broker/api/status"
 	"weida/broker/client"
 	"weida/fuzz/internal/history"
-	"weida/internal/admin/status"
 )
 
 // Peek returns an audit that lists the messages of a queue. It does not record it.

@@ -10,8 +10,8 @@ import (
 	"weida/broker/client"
 	"weida/broker/endpoint"
 	"weida/broker/wire"
+	"weida/broker/wire/retry"
 	"weida/fuzz/internal/history"
-	"weida/internal/protocol/retry"
 )
 
 // NoteError records a client's error, unless it is nil or the client's own shutdown caused it.

@@ -10,9 +10,9 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/wire"
+	"weida/broker/wire/copies"
 	"weida/fuzz/internal/history"
-	"weida/internal/protocol/copies"
-	"weida/internal/testbed"
+	"weida/fuzz/testbed"
 )
 
 const (

@@ -8,7 +8,7 @@ import (
 
 	"weida/broker/client"
 	"weida/fuzz/internal/history"
-	"weida/internal/testbed"
+	"weida/fuzz/testbed"
 )
 
 // Options configure a Generator.

@@ -7,8 +7,8 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/wire"
+	"weida/broker/wire/compression"
 	"weida/fuzz/internal/history"
-	"weida/internal/protocol/compression"
 	"weida/segment"
 )
 

@@ -10,7 +10,7 @@ import (
 	"weida/broker/client"
 	"weida/broker/wire"
 	"weida/fuzz/internal/history"
-	"weida/internal/testbed"
+	"weida/fuzz/testbed"
 )
 
 const (

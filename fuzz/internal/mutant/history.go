@@ -4,12 +4,12 @@ package mutant
 var (
 	// OtherBody gives a reader other bytes of the same length.
 	OtherBody = Patch{
-		Package: "weida/broker/engine", File: "reader.go", Old: "r.describe(stored[:m.HeaderBytes])",
+		Package: "weida/broker/queue/engine", File: "reader.go", Old: "r.describe(stored[:m.HeaderBytes])",
 		New: "stored = slices.Clone(stored); slices.Reverse(stored); r.describe(nil)",
 	}
 	// SilentGap does not tell a reader that a cut has overtaken it.
 	SilentGap = Patch{
-		Package: "weida/broker/engine", File: "reader.go", Old: "return r.skip(wire.GapCut, min(h.First, end)), nil",
+		Package: "weida/broker/queue/engine", File: "reader.go", Old: "return r.skip(wire.GapCut, min(h.First, end)), nil",
 		New: "r.next = h.First; return nil, nil",
 	}
 	// EarlyCut keeps less than the limit.
@@ -19,6 +19,6 @@ var (
 	}
 	// EarlyRead gives a reader messages that are not durable yet. Only a power cut shows that.
 	EarlyRead = Patch{
-		Package: "weida/broker/engine", File: "history.go", Old: " && k.pending[n].index <= durable", New: "",
+		Package: "weida/broker/queue/engine", File: "history.go", Old: " && k.pending[n].index <= durable", New: "",
 	}
 )

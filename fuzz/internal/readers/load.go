@@ -15,7 +15,7 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/wire"
-	"weida/internal/testbed"
+	"weida/fuzz/testbed"
 	"weida/segment"
 )
 

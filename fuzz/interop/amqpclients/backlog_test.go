@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"weida/internal/testbed"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed"
+	"weida/fuzz/testbed/tier"
 )
 
 var connectorManifest = regexp.MustCompile("(?s)```yaml\n(kind: Connector.*?)```")

@@ -15,10 +15,10 @@ import (
 	"testing"
 	"time"
 
+	"weida/fuzz/testbed"
+	"weida/fuzz/testbed/rabbitmq"
+	"weida/fuzz/testbed/testca"
 	"weida/internal/host/certs"
-	"weida/internal/testbed"
-	"weida/internal/testbed/rabbitmq"
-	"weida/internal/testbed/testca"
 )
 
 // hang detects a hung step. It is not a performance limit.

@@ -5,7 +5,7 @@ package amqpclients
 import (
 	"testing"
 
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 func TestWeida(t *testing.T) {

@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"weida/internal/testbed"
+	"weida/fuzz/testbed"
 )
 
 // batch is how many messages a client gets in each step.

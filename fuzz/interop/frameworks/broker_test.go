@@ -7,8 +7,8 @@ import (
 	"net/url"
 	"testing"
 
-	"weida/internal/testbed"
-	"weida/internal/testbed/rabbitmq"
+	"weida/fuzz/testbed"
+	"weida/fuzz/testbed/rabbitmq"
 )
 
 // server is one node of weida or RabbitMQ. It keeps its address across restarts.

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"weida/broker/control"
-	"weida/internal/testbed"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed"
+	"weida/fuzz/testbed/tier"
 )
 
 // withDefaults are applications that leave their framework's settings alone. Their jobs take time, and begin in the

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 // hang detects a hung step. It is not a performance limit.

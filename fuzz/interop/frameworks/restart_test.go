@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"weida/internal/testbed"
+	"weida/fuzz/testbed"
 )
 
 const (

@@ -13,11 +13,11 @@ import (
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
+	"weida/broker/api/adminclient"
+	"weida/broker/api/status"
 	"weida/broker/control"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/status"
-	"weida/internal/testbed"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed"
+	"weida/fuzz/testbed/tier"
 )
 
 // team is a client with a virtual host of its own. It uses the first node.

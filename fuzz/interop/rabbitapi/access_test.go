@@ -19,8 +19,8 @@ import (
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
-	"weida/internal/cluster/kinds"
-	"weida/internal/testbed/tier"
+	"weida/broker/control/kinds"
+	"weida/fuzz/testbed/tier"
 )
 
 // exchange sends a request such as `PUT users/a {"tags":""}`, and returns the status and the JSON of its response.

@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"testing"
 
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 func TestNagiosPluginsPass(t *testing.T) {

@@ -11,10 +11,10 @@ import (
 	"strings"
 	"testing"
 
+	"weida/broker/api/adminclient"
 	"weida/broker/control"
-	"weida/internal/admin/adminclient"
-	"weida/internal/protocol/password"
-	"weida/internal/testbed/tier"
+	"weida/broker/control/password"
+	"weida/fuzz/testbed/tier"
 )
 
 // rabbitHoleFocus matches rabbit-hole's tests of the routes that create, read and delete resources.

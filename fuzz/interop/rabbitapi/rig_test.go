@@ -18,12 +18,12 @@ import (
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
+	"weida/broker/api/adminclient"
 	"weida/broker/control"
 	"weida/broker/endpoint"
-	"weida/internal/admin/adminclient"
-	"weida/internal/testbed"
-	"weida/internal/testbed/rabbitmq"
-	"weida/internal/testbed/testca"
+	"weida/fuzz/testbed"
+	"weida/fuzz/testbed/rabbitmq"
+	"weida/fuzz/testbed/testca"
 )
 
 const user = "operator"

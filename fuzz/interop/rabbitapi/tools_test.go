@@ -15,7 +15,7 @@ import (
 	"syscall"
 	"testing"
 
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 // installed returns a path that .ci/install provides.

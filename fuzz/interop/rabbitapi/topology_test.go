@@ -13,7 +13,7 @@ import (
 	"strings"
 	"testing"
 
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 )
 
 func TestTopologyRoutesAnswerAsRabbitMQDoes(t *testing.T) {

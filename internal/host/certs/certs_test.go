@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"weida/internal/testbed/testca"
+	"weida/fuzz/testbed/testca"
 )
 
 func must(t *testing.T, err error) {

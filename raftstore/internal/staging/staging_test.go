@@ -7,8 +7,8 @@ import (
 	"slices"
 	"testing"
 
-	"weida/internal/testbed/testseed"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/testseed"
+	"weida/fuzz/testbed/tier"
 	"weida/raftstore/internal/base"
 	"weida/raftstore/internal/fixture"
 	"weida/segment"

@@ -10,7 +10,7 @@ import (
 
 	"weida/fsync"
 	"weida/fsync/faultfs"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/tier"
 	"weida/segment"
 )
 

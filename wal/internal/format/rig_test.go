@@ -9,7 +9,7 @@ import (
 
 	"weida/fsync"
 	"weida/fsync/memfs"
-	"weida/internal/testbed/testseed"
+	"weida/fuzz/testbed/testseed"
 	"weida/segment"
 )
 

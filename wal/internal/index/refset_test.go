@@ -7,7 +7,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"weida/internal/testbed/testseed"
+	"weida/fuzz/testbed/testseed"
 	"weida/segment"
 )
 

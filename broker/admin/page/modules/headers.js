@@ -43,7 +43,7 @@ function isKeyOf(key, name) {
 const unescaped = (field) => field.replace(/%(25|2C|3B)/g, decodeURIComponent);
 
 /**
- * deathPairs reads the format of internal/protocol/deaths. It returns null for any other text.
+ * deathPairs reads the format of broker/wire/deaths. It returns null for any other text.
  * @param {string} value
  * @returns {Child[][] | null}
  */

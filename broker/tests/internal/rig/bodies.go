@@ -12,7 +12,7 @@ import (
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
-	"weida/internal/protocol/compression"
+	"weida/broker/wire/compression"
 	"weida/segment"
 )
 

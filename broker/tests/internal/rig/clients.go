@@ -13,11 +13,11 @@ import (
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/endpoint"
-	"weida/broker/internal/channel"
+	"weida/broker/endpoint/channel"
 	"weida/broker/wire"
+	"weida/fuzz/testbed/inprocess"
+	"weida/fuzz/testbed/virtual"
 	"weida/internal/host/socket"
-	"weida/internal/testbed/inprocess"
-	"weida/internal/testbed/virtual"
 )
 
 // SetClient applies a client with the key of that name, or deletes it if spec is nil.

@@ -6,12 +6,12 @@ import (
 	"time"
 
 	"weida/broker"
+	"weida/broker/api/adminclient"
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/endpoint"
 	"weida/broker/wire"
-	"weida/internal/admin/adminclient"
-	"weida/internal/testbed/inprocess"
+	"weida/fuzz/testbed/inprocess"
 )
 
 func Must(t testing.TB, err error) {

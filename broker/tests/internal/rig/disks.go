@@ -12,7 +12,7 @@ import (
 	"weida/broker"
 	"weida/fsync"
 	"weida/fsync/faultfs"
-	"weida/internal/testbed/inprocess"
+	"weida/fuzz/testbed/inprocess"
 )
 
 // CopyDir copies a data directory. Its node may be running, and so may rename or remove a file during the copy. The

@@ -12,12 +12,12 @@ import (
 	"weida/broker"
 	"weida/broker/control"
 	"weida/broker/endpoint"
-	"weida/broker/engine"
 	"weida/broker/queue"
+	"weida/broker/queue/engine"
 	"weida/broker/wire"
 	"weida/fsync"
 	"weida/fsync/faultfs"
-	"weida/internal/testbed/inprocess"
+	"weida/fuzz/testbed/inprocess"
 	"weida/segment"
 )
 

@@ -5,13 +5,13 @@ import (
 
 	"weida/broker"
 	"weida/broker/control"
-	"weida/broker/engine"
+	"weida/broker/endpoint/peer"
 	"weida/broker/internal/nodeparts"
-	"weida/broker/internal/operations"
-	"weida/broker/internal/session"
-	"weida/broker/peer"
+	"weida/broker/operations"
+	"weida/broker/queue/engine"
+	"weida/broker/session"
+	"weida/broker/tests/testhook"
 	"weida/fsync"
-	"weida/internal/testhook"
 )
 
 // OnFiles makes a node use another file system than the operating system's.

@@ -16,13 +16,13 @@ import (
 
 	"weida/broker"
 	"weida/broker/admin"
+	"weida/broker/admin/httpmsg"
+	"weida/broker/api/pubresult"
 	"weida/broker/control"
-	"weida/broker/internal/httpmsg"
 	"weida/broker/wire"
-	"weida/internal/admin/pubresult"
+	"weida/fuzz/testbed/inprocess"
+	"weida/fuzz/testbed/virtual"
 	"weida/internal/host/socket"
-	"weida/internal/testbed/inprocess"
-	"weida/internal/testbed/virtual"
 )
 
 // HTTP is a cluster whose nodes serve messages on both HTTP ports. It has the queue q, on every node.

@@ -9,7 +9,7 @@ import (
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/queue"
-	"weida/internal/testbed/inprocess"
+	"weida/fuzz/testbed/inprocess"
 )
 
 // Maintained is a cluster whose queue q allows one attempt, so that any attempt that maintenance costs removes a

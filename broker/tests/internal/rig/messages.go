@@ -10,8 +10,8 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/wire"
-	"weida/internal/testbed/inprocess"
-	"weida/internal/testbed/tier"
+	"weida/fuzz/testbed/inprocess"
+	"weida/fuzz/testbed/tier"
 )
 
 // PublishOne publishes a message under a producer id, and returns its sequence.

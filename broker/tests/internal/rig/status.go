@@ -11,12 +11,12 @@ import (
 	"time"
 
 	"weida/broker"
+	"weida/broker/api/adminclient"
+	"weida/broker/api/status"
 	"weida/broker/control"
-	"weida/broker/engine"
-	"weida/broker/peer"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/status"
-	"weida/internal/testbed/inprocess"
+	"weida/broker/endpoint/peer"
+	"weida/broker/queue/engine"
+	"weida/fuzz/testbed/inprocess"
 )
 
 // Metrics returns a node's metrics.

@@ -9,10 +9,10 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"weida/broker/api/adminclient"
+	"weida/broker/api/status"
 	"weida/broker/control"
 	"weida/broker/wire"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/status"
 )
 
 // A resource is never batched with one that it depends on or replaces.

@@ -10,14 +10,14 @@ import (
 	"slices"
 	"strings"
 
+	"weida/broker/api/adminclient"
+	"weida/broker/api/specset"
+	"weida/broker/api/status"
+	"weida/broker/api/wording"
 	"weida/broker/control"
 	"weida/broker/wire"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/specset"
-	"weida/internal/admin/status"
-	"weida/internal/admin/wording"
+	"weida/broker/wire/routing"
 	"weida/internal/lists"
-	"weida/internal/protocol/routing"
 )
 
 // wantedBindings are the bindings of a manifest.

@@ -4,10 +4,10 @@ import (
 	"context"
 	"slices"
 
+	"weida/broker/api/adminclient"
 	"weida/broker/control"
-	"weida/internal/admin/adminclient"
-	"weida/internal/cluster/feature"
-	"weida/internal/cluster/kinds"
+	"weida/broker/control/feature"
+	"weida/broker/control/kinds"
 	"weida/internal/lists"
 )
 

@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"strings"
 
+	"weida/broker/api/adminclient"
+	"weida/broker/api/wording"
 	"weida/broker/control"
 	"weida/broker/wire"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/wording"
 	"weida/internal/text/input/document"
 )
 

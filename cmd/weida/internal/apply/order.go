@@ -6,10 +6,10 @@ import (
 	"encoding/json"
 	"slices"
 
+	"weida/broker/api/adminclient"
+	"weida/broker/api/specset"
 	"weida/broker/control"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/definitions"
-	"weida/internal/admin/specset"
+	"weida/broker/rabbit/definitions"
 	"weida/internal/lists"
 )
 

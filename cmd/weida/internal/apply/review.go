@@ -5,14 +5,14 @@ import (
 	"fmt"
 	"slices"
 
+	"weida/broker/api/adminclient"
+	"weida/broker/api/harm"
+	"weida/broker/api/status"
+	"weida/broker/api/wording"
 	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/exit"
 	"weida/cmd/weida/internal/passwords"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/harm"
-	"weida/internal/admin/status"
-	"weida/internal/admin/wording"
 	"weida/internal/lists"
 )
 

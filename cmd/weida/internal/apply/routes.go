@@ -8,9 +8,9 @@ import (
 	"slices"
 	"strings"
 
+	"weida/broker/api/adminclient"
 	"weida/broker/control"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/definitions"
+	"weida/broker/rabbit/definitions"
 	"weida/internal/lists"
 )
 

@@ -10,11 +10,11 @@ import (
 	"slices"
 	"sync"
 
+	"weida/broker/api/adminclient"
+	"weida/broker/api/status"
 	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/passwords"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/status"
 )
 
 // Send applies or creates the resources, and returns those that were accepted. It passes each result to report, and

@@ -4,9 +4,9 @@ import (
 	"bytes"
 	"context"
 
+	"weida/broker/api/adminclient"
 	"weida/broker/control"
 	"weida/broker/wire"
-	"weida/internal/admin/adminclient"
 )
 
 // putOnBehalf sends a manifest that has setBy. A new resource depends on that client's permissions, and not on the

@@ -7,9 +7,9 @@ import (
 	"io"
 	"strings"
 
+	"weida/broker/api/adminclient"
+	"weida/broker/api/wording"
 	"weida/broker/control"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/wording"
 )
 
 // AtStart applies manifests, and waits until their queues are ready. It keeps the bindings of applications. It changes

@@ -5,10 +5,10 @@ import (
 	"errors"
 	"fmt"
 
+	"weida/broker/api/adminclient"
 	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/remote"
-	"weida/internal/admin/adminclient"
 )
 
 // silentPolls is the number of polls, about a second's worth, before a wait starts to print its reason.

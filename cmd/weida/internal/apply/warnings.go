@@ -9,12 +9,12 @@ import (
 	"slices"
 	"strings"
 
+	"weida/broker/api/adminclient"
+	"weida/broker/api/wording"
 	"weida/broker/control"
 	"weida/broker/wire"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/wording"
+	"weida/broker/wire/routing"
 	"weida/internal/lists"
-	"weida/internal/protocol/routing"
 )
 
 // SpecWarnings returns what is valid in applied specs, but cannot take effect or is probably not meant.

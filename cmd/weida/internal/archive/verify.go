@@ -13,7 +13,7 @@ import (
 	"unicode"
 
 	"weida/broker/wire"
-	"weida/internal/protocol/schedule"
+	"weida/broker/wire/schedule"
 )
 
 // Backup is a verified file.

@@ -6,11 +6,11 @@ import (
 	"slices"
 	"time"
 
+	"weida/broker/api/wording"
 	"weida/broker/control"
+	"weida/broker/wire/routing"
 	"weida/cmd/weida/internal/apply"
 	"weida/cmd/weida/internal/archive"
-	"weida/internal/admin/wording"
-	"weida/internal/protocol/routing"
 )
 
 // An auto-delete queue ends after its last consumer. A restored one has had no consumer, and its subscriber may never

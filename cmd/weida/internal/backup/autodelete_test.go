@@ -6,11 +6,11 @@ import (
 	"testing"
 	"time"
 
+	"weida/broker/api/adminclient"
 	"weida/broker/client"
 	"weida/broker/control"
-	"weida/internal/admin/adminclient"
-	"weida/internal/testbed/inprocess"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/inprocess"
+	"weida/fuzz/testbed/virtual"
 )
 
 func TestRestoreOfSubscribersQueues(t *testing.T) {

@@ -11,18 +11,18 @@ import (
 	"slices"
 	"time"
 
+	"weida/broker/api/adminclient"
+	"weida/broker/api/wording"
 	"weida/broker/client"
 	"weida/broker/control"
+	"weida/broker/control/kinds"
 	"weida/broker/wire"
+	"weida/broker/wire/retry"
+	"weida/broker/wire/schedule"
 	"weida/cmd/weida/internal/archive"
 	"weida/cmd/weida/internal/exit"
 	"weida/cmd/weida/internal/remote"
 	"weida/cmd/weida/internal/terminal"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/wording"
-	"weida/internal/cluster/kinds"
-	"weida/internal/protocol/retry"
-	"weida/internal/protocol/schedule"
 )
 
 // Options are the choices of a backup.

@@ -15,15 +15,15 @@ import (
 	"time"
 
 	"weida/broker"
+	"weida/broker/api/adminclient"
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/archive"
 	"weida/cmd/weida/internal/terminal"
-	"weida/internal/admin/adminclient"
-	"weida/internal/testbed/inprocess"
-	"weida/internal/testbed/tier"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/inprocess"
+	"weida/fuzz/testbed/tier"
+	"weida/fuzz/testbed/virtual"
 )
 
 // testCluster is a cluster with the queue demo, and a client of each port.

@@ -7,13 +7,13 @@ import (
 	"fmt"
 	"slices"
 
+	"weida/broker/api/adminclient"
+	"weida/broker/api/wording"
 	"weida/broker/control"
+	"weida/broker/rabbit/definitions"
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/apply"
 	"weida/cmd/weida/internal/archive"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/definitions"
-	"weida/internal/admin/wording"
 	"weida/internal/lists"
 )
 

@@ -4,10 +4,10 @@ import (
 	"context"
 	"encoding/json"
 
+	"weida/broker/api/adminclient"
 	"weida/broker/control"
 	"weida/cmd/weida/internal/apply"
 	"weida/cmd/weida/internal/archive"
-	"weida/internal/admin/adminclient"
 )
 
 // convert gives the resources of a backup the form of apply.Convert.

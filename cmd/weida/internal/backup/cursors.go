@@ -6,12 +6,12 @@ import (
 	"errors"
 	"io"
 
+	"weida/broker/api/adminclient"
+	"weida/broker/api/status"
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/archive"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/status"
 )
 
 // This file keeps the positions of readers true across a backup and a restore.

@@ -4,8 +4,8 @@ import (
 	"encoding/json"
 	"fmt"
 
+	"weida/broker/api/adminclient"
 	"weida/broker/control"
-	"weida/internal/admin/adminclient"
 )
 
 // A restored queue takes no defaults. It keeps the record of those that it has taken, so that it follows them later.

@@ -5,12 +5,12 @@ import (
 	"encoding/json"
 	"slices"
 
+	"weida/broker/api/adminclient"
+	"weida/broker/api/wording"
 	"weida/broker/control"
 	"weida/broker/wire"
+	"weida/broker/wire/routing"
 	"weida/cmd/weida/internal/archive"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/wording"
-	"weida/internal/protocol/routing"
 )
 
 // A delayed exchange keeps its messages in a queue, which a backup copies like any other. This file has what differs.

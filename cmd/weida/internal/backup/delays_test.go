@@ -11,9 +11,9 @@ import (
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
+	"weida/broker/wire/routing"
 	"weida/cmd/weida/internal/archive"
-	"weida/internal/protocol/routing"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/virtual"
 )
 
 // At the backup, message 0 is in one queue and waits for room in the other. Message 1 becomes due before the restore,

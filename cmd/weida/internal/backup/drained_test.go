@@ -5,7 +5,7 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/control"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/virtual"
 )
 
 func TestRestoreBesideADrainedNode(t *testing.T) {

@@ -4,9 +4,9 @@ import (
 	"context"
 	"fmt"
 
+	"weida/broker/api/status"
+	"weida/broker/api/wording"
 	"weida/cmd/weida/internal/remote"
-	"weida/internal/admin/status"
-	"weida/internal/admin/wording"
 )
 
 // leavesOutAccess reports whether the restore may leave out a client or a binding. An application would then be refused

@@ -20,18 +20,18 @@ import (
 	"github.com/rabbitmq/amqp091-go"
 
 	"weida/broker"
+	"weida/broker/api/adminclient"
+	"weida/broker/api/status"
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/endpoint"
-	"weida/broker/peer"
+	"weida/broker/endpoint/peer"
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/nodefile"
 	"weida/cmd/weida/internal/remote"
 	"weida/cmd/weida/internal/setup"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/status"
-	"weida/internal/testbed/inprocess"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/inprocess"
+	"weida/fuzz/testbed/virtual"
 )
 
 // site is three nodes that run from the folders of `weida init`, and the folder of the application "shop".

@@ -7,15 +7,15 @@ import (
 	"slices"
 	"strings"
 
+	"weida/broker/api/adminclient"
+	"weida/broker/api/harm"
+	"weida/broker/api/status"
+	"weida/broker/api/wording"
 	"weida/broker/control"
+	"weida/broker/control/feature"
 	"weida/cmd/weida/internal/apply"
 	"weida/cmd/weida/internal/archive"
 	"weida/cmd/weida/internal/terminal"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/harm"
-	"weida/internal/admin/status"
-	"weida/internal/admin/wording"
-	"weida/internal/cluster/feature"
 	"weida/internal/lists"
 )
 

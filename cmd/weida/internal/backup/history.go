@@ -8,13 +8,13 @@ import (
 	"strings"
 	"time"
 
+	"weida/broker/api/adminclient"
+	"weida/broker/api/wording"
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/archive"
 	"weida/cmd/weida/internal/messages"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/wording"
 )
 
 // This file holds what backup and restore do about a queue's history and its named readers.

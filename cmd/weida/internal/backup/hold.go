@@ -7,8 +7,8 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"weida/broker/api/adminclient"
 	"weida/broker/wire"
-	"weida/internal/admin/adminclient"
 	"weida/internal/host/wait"
 )
 

@@ -7,8 +7,8 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/control"
-	"weida/internal/testbed/inprocess"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/inprocess"
+	"weida/fuzz/testbed/virtual"
 )
 
 func TestNothingAgesUntilARestoreIsFinished(t *testing.T) {

@@ -8,13 +8,13 @@ import (
 	"strconv"
 	"time"
 
+	"weida/broker/api/adminclient"
+	"weida/broker/api/status"
+	"weida/broker/api/wording"
 	"weida/broker/control"
 	"weida/broker/queue"
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/exit"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/status"
-	"weida/internal/admin/wording"
 )
 
 // This file fails a backup during which messages have moved to a queue that it did not copy afterwards.

@@ -8,9 +8,9 @@ import (
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
+	"weida/broker/wire/routing"
 	"weida/cmd/weida/internal/exit"
-	"weida/internal/protocol/routing"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/virtual"
 )
 
 // A message leaves its queue while the backup runs, on a way that was made after the backup had listed the resources.

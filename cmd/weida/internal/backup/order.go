@@ -6,11 +6,11 @@ import (
 	"slices"
 	"strings"
 
+	"weida/broker/api/adminclient"
 	"weida/broker/control"
+	"weida/broker/wire/routing"
 	"weida/cmd/weida/internal/apply"
-	"weida/internal/admin/adminclient"
 	"weida/internal/lists"
-	"weida/internal/protocol/routing"
 )
 
 // This file orders queues by the ways that their dead letters take.

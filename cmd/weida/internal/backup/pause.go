@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
+	"weida/broker/api/adminclient"
 	"weida/cmd/weida/internal/archive"
-	"weida/internal/admin/adminclient"
 )
 
 // A queue that was paused is restored as paused, because it may have a message that no worker must get.

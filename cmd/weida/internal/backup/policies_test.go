@@ -7,8 +7,8 @@ import (
 
 	"weida/broker/control"
 	"weida/cmd/weida/internal/archive"
+	"weida/fuzz/testbed/virtual"
 	"weida/internal/lists"
-	"weida/internal/testbed/virtual"
 )
 
 func TestRestoredQueueKeepsTheValuesOfItsPolicy(t *testing.T) {

@@ -7,8 +7,8 @@ import (
 	"weida/broker/client"
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/archive"
-	"weida/internal/testbed/inprocess"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/inprocess"
+	"weida/fuzz/testbed/virtual"
 )
 
 // accept consumes n messages of demo, and returns their bodies.

@@ -7,10 +7,10 @@ import (
 	"strings"
 	"time"
 
+	"weida/broker/api/wording"
 	"weida/broker/control"
 	"weida/cmd/weida/internal/archive"
 	"weida/cmd/weida/internal/exit"
-	"weida/internal/admin/wording"
 )
 
 // Selection is the queues that a backup or a restore is limited to.

@@ -9,16 +9,16 @@ import (
 	"strings"
 	"time"
 
+	"weida/broker/api/adminclient"
+	"weida/broker/api/wording"
 	"weida/broker/client"
 	"weida/broker/control"
+	"weida/broker/control/kinds"
+	"weida/broker/rabbit/rabbitspec"
+	"weida/broker/wire/routing"
 	"weida/cmd/weida/internal/archive"
 	"weida/cmd/weida/internal/remote"
 	"weida/cmd/weida/internal/terminal"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/wording"
-	"weida/internal/cluster/kinds"
-	"weida/internal/protocol/routing"
-	"weida/internal/rabbitspec"
 )
 
 // RestoreOptions are the choices of a restore.

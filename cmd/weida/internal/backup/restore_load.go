@@ -7,14 +7,14 @@ import (
 	"sync/atomic"
 	"time"
 
+	"weida/broker/api/adminclient"
+	"weida/broker/api/wording"
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/archive"
 	"weida/cmd/weida/internal/exit"
 	"weida/cmd/weida/internal/terminal"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/wording"
 )
 
 const (

@@ -3,12 +3,12 @@ package backup
 import (
 	"time"
 
+	"weida/broker/api/wording"
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
+	"weida/broker/wire/schedule"
 	"weida/cmd/weida/internal/archive"
-	"weida/internal/admin/wording"
-	"weida/internal/protocol/schedule"
 )
 
 // This file decides how a message of a backup is published. The plan and the load both use it, so they agree.

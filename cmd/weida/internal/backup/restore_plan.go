@@ -10,15 +10,15 @@ import (
 	"maps"
 	"slices"
 
+	"weida/broker/api/adminclient"
+	"weida/broker/api/status"
+	"weida/broker/api/wording"
 	"weida/broker/client"
 	"weida/broker/connector"
 	"weida/broker/control"
+	"weida/broker/control/kinds"
 	"weida/cmd/weida/internal/archive"
 	"weida/cmd/weida/internal/exit"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/status"
-	"weida/internal/admin/wording"
-	"weida/internal/cluster/kinds"
 )
 
 // restoreStep is what a restore does for one resource.

@@ -9,8 +9,8 @@ import (
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
-	"weida/internal/protocol/schedule"
-	"weida/internal/testbed/virtual"
+	"weida/broker/wire/schedule"
+	"weida/fuzz/testbed/virtual"
 )
 
 // Message 0 is ready in the backup, message 1 becomes due before the restore, and the others after it. Every delay is

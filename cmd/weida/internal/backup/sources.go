@@ -7,12 +7,12 @@ import (
 	"strconv"
 	"strings"
 
+	"weida/broker/api/adminclient"
+	"weida/broker/api/status"
 	"weida/broker/client"
 	"weida/broker/connector"
 	"weida/broker/control"
 	"weida/cmd/weida/internal/archive"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/status"
 )
 
 // A source's position is in the producers of its queue, which a restore does not bring back. A restored source that

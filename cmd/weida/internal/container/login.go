@@ -11,10 +11,10 @@ import (
 	"slices"
 	"strings"
 
+	"weida/broker/api/adminclient"
 	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/fsync"
-	"weida/internal/admin/adminclient"
 )
 
 var adminSpec = control.ClientSpec{Role: control.AdminRole}

@@ -10,11 +10,11 @@ import (
 	"path/filepath"
 	"slices"
 
+	"weida/broker/api/adminclient"
+	"weida/broker/api/wording"
 	"weida/broker/control"
+	"weida/broker/rabbit/definitions"
 	"weida/cmd/weida/internal/manifest"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/definitions"
-	"weida/internal/admin/wording"
 )
 
 // manifestDir is where manifests are mounted.

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"weida/broker"
+	"weida/broker/api/adminclient"
+	"weida/broker/api/status"
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/cmd/weida/internal/apply"
@@ -20,8 +22,6 @@ import (
 	"weida/cmd/weida/internal/dev"
 	"weida/cmd/weida/internal/nodefile"
 	"weida/cmd/weida/internal/server"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/status"
 )
 
 const (

@@ -13,8 +13,8 @@ import (
 	"testing"
 	"time"
 
+	"weida/broker/api/status"
 	"weida/cmd/weida/internal/container/ready"
-	"weida/internal/admin/status"
 )
 
 // node is a running container.

@@ -12,9 +12,9 @@ import (
 	"strconv"
 	"strings"
 
-	"weida/internal/admin/wording"
-	"weida/internal/protocol/password"
-	"weida/internal/rabbitspec"
+	"weida/broker/api/wording"
+	"weida/broker/control/password"
+	"weida/broker/rabbit/rabbitspec"
 )
 
 // guest is the name and the password of RabbitMQ's default login.

@@ -12,6 +12,9 @@ import (
 	"strings"
 	"time"
 
+	"weida/broker/api/adminclient"
+	"weida/broker/api/status"
+	"weida/broker/api/wording"
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/endpoint"
@@ -19,9 +22,6 @@ import (
 	"weida/cmd/weida/internal/nodefile"
 	"weida/cmd/weida/internal/server"
 	"weida/fsync"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/status"
-	"weida/internal/admin/wording"
 	"weida/internal/lists"
 	"weida/wal"
 )

@@ -14,6 +14,9 @@ import (
 	"strings"
 
 	"weida/broker"
+	"weida/broker/api/adminclient"
+	"weida/broker/api/status"
+	"weida/broker/api/wording"
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/endpoint"
@@ -21,9 +24,6 @@ import (
 	"weida/cmd/weida/internal/server"
 	"weida/cmd/weida/internal/terminal"
 	"weida/fsync"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/status"
-	"weida/internal/admin/wording"
 	"weida/internal/host/mount"
 	"weida/internal/lists"
 )

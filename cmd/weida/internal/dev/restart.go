@@ -12,8 +12,8 @@ import (
 	"strings"
 	"sync"
 
+	"weida/broker/api/wording"
 	"weida/cmd/weida/internal/exit"
-	"weida/internal/admin/wording"
 )
 
 // socketName is the Unix socket on which a running `dev` takes restart requests. Anyone who can write to the directory

@@ -12,7 +12,7 @@ import (
 	"sync"
 	"time"
 
-	"weida/internal/admin/wording"
+	"weida/broker/api/wording"
 	"weida/internal/host/wait"
 )
 

@@ -6,10 +6,10 @@ import (
 	"fmt"
 	"slices"
 
+	"weida/broker/api/adminclient"
 	"weida/broker/client"
 	"weida/broker/endpoint"
 	"weida/broker/wire"
-	"weida/internal/admin/adminclient"
 )
 
 // The exit statuses; see docs/reference/cli.md.

@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"testing"
 
+	"weida/broker/api/adminclient"
 	"weida/broker/client"
 	"weida/broker/wire"
-	"weida/internal/admin/adminclient"
 )
 
 // TestStatus: each kind of error has the exit status that the reference names.

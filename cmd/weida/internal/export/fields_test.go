@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"testing"
 
+	"weida/broker/api/adminclient"
+	"weida/broker/api/specset"
 	"weida/broker/control"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/specset"
-	"weida/internal/testbed/fields"
+	"weida/fuzz/testbed/fields"
 )
 
 // checkFields changes each field of a spec in turn. The manifests that apply reads from the export must then differ,

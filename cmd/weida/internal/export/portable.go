@@ -6,11 +6,11 @@ import (
 	"fmt"
 	"maps"
 
+	"weida/broker/api/specset"
+	"weida/broker/api/wording"
 	"weida/broker/control"
+	"weida/broker/control/kinds"
 	"weida/cmd/weida/internal/apply"
-	"weida/internal/admin/specset"
-	"weida/internal/admin/wording"
-	"weida/internal/cluster/kinds"
 )
 
 // nodeKey is the key of a connector's policy that pins it to a node.

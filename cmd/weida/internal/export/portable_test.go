@@ -4,8 +4,8 @@ import (
 	"strings"
 	"testing"
 
+	"weida/broker/api/status"
 	"weida/broker/control"
-	"weida/internal/admin/status"
 )
 
 func TestWhatEndsWithItsClusterIsLeftOut(t *testing.T) {

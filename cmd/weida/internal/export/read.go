@@ -7,12 +7,12 @@ import (
 	"encoding/json"
 	"fmt"
 
+	"weida/broker/api/adminclient"
+	"weida/broker/api/status"
+	"weida/broker/api/wording"
 	"weida/broker/control"
+	"weida/broker/control/kinds"
 	"weida/broker/wire"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/status"
-	"weida/internal/admin/wording"
-	"weida/internal/cluster/kinds"
 )
 
 // Snapshot is what one caller sees of a cluster.

@@ -12,13 +12,13 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"weida/broker/api/adminclient"
+	"weida/broker/api/specset"
 	"weida/broker/control"
 	"weida/cmd/weida/internal/apply"
 	"weida/cmd/weida/internal/manifest"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/specset"
-	"weida/internal/testbed/inprocess"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/inprocess"
+	"weida/fuzz/testbed/virtual"
 )
 
 // pieces are what YAML, or the reader of manifests, may take for something else than text.

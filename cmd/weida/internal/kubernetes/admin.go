@@ -8,10 +8,10 @@ import (
 	"strings"
 	"time"
 
+	"weida/broker/api/status"
 	"weida/broker/client"
 	"weida/cmd/weida/internal/nodefile"
 	"weida/cmd/weida/internal/remote"
-	"weida/internal/admin/status"
 	"weida/internal/host/certs"
 	"weida/internal/text/input/document"
 )

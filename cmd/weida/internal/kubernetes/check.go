@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
+	"weida/broker/api/wording"
 	"weida/cmd/weida/internal/kubeapi"
-	"weida/internal/admin/wording"
 	"weida/internal/host/certs"
 )
 

@@ -7,13 +7,13 @@ import (
 	"path/filepath"
 	"time"
 
+	"weida/broker/api/status"
+	"weida/broker/api/wording"
 	"weida/broker/control"
 	"weida/cmd/weida/internal/exit"
 	"weida/cmd/weida/internal/kubeapi"
 	"weida/cmd/weida/internal/nodefile"
 	"weida/cmd/weida/internal/setup"
-	"weida/internal/admin/status"
-	"weida/internal/admin/wording"
 	"weida/internal/lists"
 	"weida/internal/text/input/document"
 )

@@ -8,11 +8,11 @@ import (
 	"slices"
 	"time"
 
+	"weida/broker/api/adminclient"
+	"weida/broker/api/wording"
 	"weida/broker/control"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/wording"
+	"weida/broker/control/password"
 	"weida/internal/lists"
-	"weida/internal/protocol/password"
 )
 
 // logins has the credentials that the manifests have ever given to each client and issuer, by KIND/NAME. A credential

@@ -5,9 +5,9 @@ import (
 	"testing"
 	"time"
 
+	"weida/broker/api/adminclient"
 	"weida/broker/control"
-	"weida/internal/admin/adminclient"
-	"weida/internal/protocol/password"
+	"weida/broker/control/password"
 )
 
 func TestRevivals(t *testing.T) {

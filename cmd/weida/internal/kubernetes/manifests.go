@@ -12,13 +12,13 @@ import (
 	"strings"
 	"time"
 
+	"weida/broker/api/adminclient"
+	"weida/broker/api/specset"
+	"weida/broker/api/wording"
 	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/apply"
 	"weida/cmd/weida/internal/manifest"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/specset"
-	"weida/internal/admin/wording"
 )
 
 // readManifests returns the manifests with their passwords. It leaves out one whose password does not exist yet. The

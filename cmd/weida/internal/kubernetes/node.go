@@ -11,10 +11,10 @@ import (
 	"os"
 	"path/filepath"
 
+	"weida/broker/api/wording"
 	"weida/broker/endpoint"
 	"weida/cmd/weida/internal/exit"
 	"weida/cmd/weida/internal/nodefile"
-	"weida/internal/admin/wording"
 	"weida/internal/lists"
 )
 

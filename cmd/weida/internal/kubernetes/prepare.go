@@ -9,10 +9,10 @@ import (
 	"strings"
 	"time"
 
+	"weida/broker/api/adminclient"
+	"weida/broker/api/wording"
 	"weida/cmd/weida/internal/kubeapi"
 	"weida/cmd/weida/internal/setup"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/wording"
 )
 
 // found is what Prepare finds of an earlier installation.

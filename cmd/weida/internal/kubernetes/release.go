@@ -7,10 +7,10 @@ import (
 	"os"
 	"time"
 
+	"weida/broker/api/adminclient"
+	"weida/broker/api/wording"
 	"weida/cmd/weida/internal/kubeapi"
 	"weida/cmd/weida/internal/remote"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/wording"
 	"weida/internal/host/wait"
 )
 

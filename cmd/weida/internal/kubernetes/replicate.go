@@ -6,11 +6,11 @@ import (
 	"fmt"
 	"maps"
 
+	"weida/broker/api/adminclient"
+	"weida/broker/api/wording"
 	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/apply"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/wording"
 )
 
 // majorityNodes is the least number of nodes of which a majority outlasts the loss of one.

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"weida/broker/api/status"
 	"weida/cmd/weida/internal/kubeapi"
-	"weida/internal/admin/status"
 )
 
 // This file decides which pod is replaced next. It makes no request.

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"weida/broker/api/status"
 	"weida/cmd/weida/internal/kubeapi"
-	"weida/internal/admin/status"
 	"weida/internal/host/certs"
 )
 

@@ -8,12 +8,12 @@ import (
 	"slices"
 	"strings"
 
+	"weida/broker/api/adminclient"
+	"weida/broker/api/status"
+	"weida/broker/api/wording"
 	"weida/broker/control"
 	"weida/cmd/weida/internal/kubeapi"
 	"weida/cmd/weida/internal/maintenance"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/status"
-	"weida/internal/admin/wording"
 	"weida/internal/lists"
 )
 

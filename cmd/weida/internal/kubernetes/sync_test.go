@@ -5,9 +5,9 @@ import (
 	"strings"
 	"testing"
 
+	"weida/broker/api/adminclient"
 	"weida/broker/control"
 	"weida/broker/wire"
-	"weida/internal/admin/adminclient"
 )
 
 func TestSyncEndsAfterAnUninstall(t *testing.T) {

@@ -9,9 +9,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"weida/broker/api/status"
+	"weida/broker/api/wording"
 	"weida/cmd/weida/internal/remote"
-	"weida/internal/admin/status"
-	"weida/internal/admin/wording"
 	"weida/internal/host/certs"
 	"weida/internal/host/wait"
 )

@@ -9,8 +9,8 @@ import (
 
 	"golang.org/x/oauth2"
 
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/status"
+	"weida/broker/api/adminclient"
+	"weida/broker/api/status"
 	"weida/internal/host/webclient"
 )
 

@@ -12,13 +12,13 @@ import (
 	"time"
 
 	"weida/broker"
+	"weida/broker/api/adminclient"
 	"weida/broker/control"
 	"weida/cmd/weida/internal/exit"
-	"weida/internal/admin/adminclient"
-	"weida/internal/testbed/inprocess"
-	"weida/internal/testbed/issuer"
-	"weida/internal/testbed/testca"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/inprocess"
+	"weida/fuzz/testbed/issuer"
+	"weida/fuzz/testbed/testca"
+	"weida/fuzz/testbed/virtual"
 )
 
 const lifetime = time.Minute

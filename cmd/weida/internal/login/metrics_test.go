@@ -7,9 +7,9 @@ import (
 	"testing"
 	"time"
 
-	"weida/internal/admin/adminclient"
-	"weida/internal/testbed/issuer"
-	"weida/internal/testbed/virtual"
+	"weida/broker/api/adminclient"
+	"weida/fuzz/testbed/issuer"
+	"weida/fuzz/testbed/virtual"
 )
 
 func TestLoginsAndKeysHaveMetrics(t *testing.T) {

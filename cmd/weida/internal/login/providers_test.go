@@ -8,11 +8,11 @@ import (
 	"testing"
 	"time"
 
+	"weida/broker/api/adminclient"
 	"weida/broker/control"
 	"weida/cmd/weida/internal/exit"
-	"weida/internal/admin/adminclient"
-	"weida/internal/testbed/issuer"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/issuer"
+	"weida/fuzz/testbed/virtual"
 )
 
 const (

@@ -18,11 +18,11 @@ import (
 
 	"golang.org/x/oauth2"
 
+	"weida/broker/api/adminclient"
+	"weida/broker/api/status"
+	"weida/broker/api/wording"
 	"weida/cmd/weida/internal/exit"
 	"weida/fsync"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/status"
-	"weida/internal/admin/wording"
 	"weida/internal/host/webclient"
 	"weida/internal/text/input"
 )

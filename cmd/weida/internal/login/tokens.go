@@ -16,8 +16,8 @@ import (
 	"golang.org/x/oauth2"
 	"golang.org/x/oauth2/clientcredentials"
 
+	"weida/broker/api/status"
 	"weida/cmd/weida/internal/exit"
-	"weida/internal/admin/status"
 )
 
 // tokens are what a provider has issued. The times are those of this machine's clock.

@@ -8,10 +8,10 @@ import (
 	"testing"
 	"time"
 
+	"weida/broker/api/adminclient"
+	"weida/broker/api/status"
 	"weida/broker/control"
 	"weida/cmd/weida/internal/exit"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/status"
 )
 
 // --wait ends if the node does not come to lead, or has led too briefly to be seen.

@@ -5,10 +5,10 @@ import (
 	"errors"
 	"time"
 
+	"weida/broker/api/adminclient"
+	"weida/broker/api/capacity"
+	"weida/broker/api/status"
 	"weida/cmd/weida/internal/exit"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/status"
-	"weida/internal/cluster/capacity"
 	"weida/internal/host/wait"
 )
 

@@ -6,10 +6,10 @@ import (
 	"slices"
 	"time"
 
+	"weida/broker/api/adminclient"
+	"weida/broker/api/capacity"
+	"weida/broker/api/status"
 	"weida/cmd/weida/internal/exit"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/status"
-	"weida/internal/cluster/capacity"
 	"weida/internal/host/wait"
 )
 

@@ -8,10 +8,10 @@ import (
 	"reflect"
 	"slices"
 
+	"weida/broker/api/adminclient"
+	"weida/broker/api/wording"
 	"weida/broker/control"
 	"weida/cmd/weida/internal/passwords"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/wording"
 	"weida/internal/text/input/document"
 )
 

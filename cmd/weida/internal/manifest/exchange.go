@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"weida/broker/control"
-	"weida/internal/protocol/routing"
+	"weida/broker/wire/routing"
 	"weida/internal/text/input/document"
 )
 

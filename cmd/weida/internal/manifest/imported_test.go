@@ -10,8 +10,8 @@ import (
 	"testing"
 	"unicode"
 
-	"weida/internal/admin/definitions"
-	"weida/internal/admin/specset"
+	"weida/broker/api/specset"
+	"weida/broker/rabbit/definitions"
 )
 
 func TestImportedTextStaysText(t *testing.T) {

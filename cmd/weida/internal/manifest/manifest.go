@@ -11,12 +11,12 @@ import (
 	"slices"
 	"strings"
 
+	"weida/broker/api/adminclient"
+	"weida/broker/api/specset"
+	"weida/broker/api/wording"
 	"weida/broker/control"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/specset"
-	"weida/internal/admin/wording"
-	"weida/internal/cluster/kinds"
-	"weida/internal/cluster/policyfield"
+	"weida/broker/control/kinds"
+	"weida/broker/control/policyfield"
 	"weida/internal/text/input"
 	"weida/internal/text/input/document"
 )

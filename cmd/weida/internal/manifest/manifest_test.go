@@ -12,8 +12,8 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/control"
+	"weida/broker/control/kinds"
 	"weida/cmd/weida/internal/nodefile"
-	"weida/internal/cluster/kinds"
 	"weida/internal/text/input/document"
 )
 

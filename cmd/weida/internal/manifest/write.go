@@ -3,9 +3,9 @@ package manifest
 import (
 	"fmt"
 
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/specset"
-	"weida/internal/admin/wording"
+	"weida/broker/api/adminclient"
+	"weida/broker/api/specset"
+	"weida/broker/api/wording"
 )
 
 // Of returns what Read would make of a set's YAML.

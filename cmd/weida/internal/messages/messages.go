@@ -9,11 +9,11 @@ import (
 	"os"
 	"time"
 
+	"weida/broker/api/wording"
 	"weida/broker/client"
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/exit"
 	"weida/cmd/weida/internal/remote"
-	"weida/internal/admin/wording"
 )
 
 // CheckNames rejects a queue name or id that does not fit in a frame. what names the kind of id.

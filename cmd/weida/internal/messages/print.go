@@ -12,10 +12,10 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"weida/broker/api/wording"
 	"weida/broker/client"
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/terminal"
-	"weida/internal/admin/wording"
 	"weida/internal/lists"
 )
 

@@ -13,9 +13,9 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/wire"
+	"weida/broker/wire/headernames"
 	"weida/cmd/weida/internal/remote"
 	"weida/internal/host/wait"
-	"weida/internal/protocol/headernames"
 )
 
 // PubOptions are the choices of a publish. Exactly one of Text, File and Lines gives the messages.

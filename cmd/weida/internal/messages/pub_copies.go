@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
+	"weida/broker/api/wording"
 	"weida/broker/client"
-	"weida/internal/admin/wording"
 )
 
 // copyTally adds up the copies of a run's messages to an exchange, for the text output.

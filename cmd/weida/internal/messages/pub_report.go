@@ -11,13 +11,13 @@ import (
 	"sync"
 	"time"
 
+	"weida/broker/api/pubresult"
+	"weida/broker/api/wording"
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/exit"
 	"weida/cmd/weida/internal/terminal"
-	"weida/internal/admin/pubresult"
-	"weida/internal/admin/wording"
 	"weida/internal/host/wait"
 )
 

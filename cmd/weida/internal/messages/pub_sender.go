@@ -9,11 +9,11 @@ import (
 	"sync"
 	"time"
 
+	"weida/broker/api/wording"
 	"weida/broker/client"
 	"weida/broker/wire"
-	"weida/internal/admin/wording"
+	"weida/broker/wire/retry"
 	"weida/internal/host/wait"
-	"weida/internal/protocol/retry"
 )
 
 const (

@@ -8,11 +8,11 @@ import (
 	"os"
 	"time"
 
+	"weida/broker/api/status"
+	"weida/broker/api/wording"
 	"weida/broker/client"
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/remote"
-	"weida/internal/admin/status"
-	"weida/internal/admin/wording"
 	"weida/internal/text/input"
 	"weida/internal/text/timestamp"
 )

@@ -12,13 +12,13 @@ import (
 	"syscall"
 	"time"
 
+	"weida/broker/api/status"
+	"weida/broker/api/wording"
 	"weida/broker/client"
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/durable"
 	"weida/cmd/weida/internal/exit"
 	"weida/cmd/weida/internal/remote"
-	"weida/internal/admin/status"
-	"weida/internal/admin/wording"
 )
 
 // ReadOptions are the flags of `read`.

@@ -14,11 +14,11 @@ import (
 	"strings"
 	"time"
 
+	"weida/broker/api/wording"
 	"weida/broker/client"
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/exit"
 	"weida/cmd/weida/internal/remote"
-	"weida/internal/admin/wording"
 	"weida/internal/text/shell"
 )
 

@@ -11,8 +11,8 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/wire"
-	"weida/internal/protocol/deaths"
-	"weida/internal/rabbitspec/header"
+	"weida/broker/wire/amqp/header"
+	"weida/broker/wire/deaths"
 )
 
 // Celery retries a task with a new message, which has the same header id and a higher header retries.

@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"slices"
 
+	"weida/broker/api/status"
+	"weida/broker/api/wording"
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/remote"
-	"weida/internal/admin/status"
-	"weida/internal/admin/wording"
 )
 
 // findProgress lets a continued replay begin behind what its target has stored. For a new replay, it warns of the

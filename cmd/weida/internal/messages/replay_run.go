@@ -7,15 +7,15 @@ import (
 	"fmt"
 	"os"
 
+	"weida/broker/api/capacity"
+	"weida/broker/api/harm"
+	"weida/broker/api/wording"
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/exit"
 	"weida/cmd/weida/internal/remote"
 	"weida/cmd/weida/internal/terminal"
-	"weida/internal/admin/harm"
-	"weida/internal/admin/wording"
-	"weida/internal/cluster/capacity"
 	"weida/internal/text/shell"
 )
 

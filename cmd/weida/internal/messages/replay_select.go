@@ -10,13 +10,13 @@ import (
 	"strconv"
 	"time"
 
+	"weida/broker/api/capacity"
+	"weida/broker/api/wording"
 	"weida/broker/client"
 	"weida/broker/wire"
-	"weida/internal/admin/wording"
-	"weida/internal/cluster/capacity"
-	"weida/internal/protocol/deaths"
-	"weida/internal/protocol/schedule"
-	"weida/internal/rabbitspec/header"
+	"weida/broker/wire/amqp/header"
+	"weida/broker/wire/deaths"
+	"weida/broker/wire/schedule"
 )
 
 // replaySelection chooses the messages of a replay, and counts the repeats among them. A repeat is a message whose job

@@ -9,13 +9,13 @@ import (
 	"testing"
 	"time"
 
+	"weida/broker/api/adminclient"
+	"weida/broker/api/status"
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/maintenance"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/status"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/virtual"
 )
 
 // The flags of two AMQP properties.

@@ -8,14 +8,14 @@ import (
 	"slices"
 	"time"
 
+	"weida/broker/api/adminclient"
+	"weida/broker/api/capacity"
+	"weida/broker/api/status"
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/exit"
 	"weida/cmd/weida/internal/remote"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/status"
-	"weida/internal/cluster/capacity"
 	"weida/internal/host/wait"
 )
 

@@ -5,14 +5,14 @@ import (
 	"testing"
 	"time"
 
+	"weida/broker/api/adminclient"
+	"weida/broker/api/status"
 	"weida/broker/client"
 	"weida/broker/wire"
+	"weida/broker/wire/amqp/header"
+	"weida/broker/wire/schedule"
 	"weida/cmd/weida/internal/maintenance"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/status"
-	"weida/internal/protocol/schedule"
-	"weida/internal/rabbitspec/header"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/virtual"
 )
 
 // The targets have a time to live that is shorter than what is left of the delays.

@@ -8,10 +8,10 @@ import (
 	"maps"
 	"slices"
 
+	"weida/broker/api/adminclient"
+	"weida/broker/api/status"
+	"weida/broker/api/wording"
 	"weida/broker/client"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/status"
-	"weida/internal/admin/wording"
 )
 
 // Search finds the offsets of a queue's messages that meet the conditions of a query.

@@ -8,11 +8,11 @@ import (
 	"io"
 	"os"
 
+	"weida/broker/api/filter"
+	"weida/broker/api/status"
+	"weida/broker/api/wording"
 	"weida/broker/client"
 	"weida/broker/wire"
-	"weida/internal/admin/filter"
-	"weida/internal/admin/status"
-	"weida/internal/admin/wording"
 )
 
 // Selector chooses messages of a history. The zero value takes all.

@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"time"
 
+	"weida/broker/api/wording"
 	"weida/broker/client"
 	"weida/broker/queue"
 	"weida/broker/wire"
@@ -20,7 +21,6 @@ import (
 	"weida/cmd/weida/internal/exit"
 	"weida/cmd/weida/internal/remote"
 	"weida/cmd/weida/internal/terminal"
-	"weida/internal/admin/wording"
 )
 
 // SubOptions are the choices of a consumer.

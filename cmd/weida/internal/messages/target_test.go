@@ -13,18 +13,18 @@ import (
 	"time"
 
 	"weida/broker"
+	"weida/broker/api/adminclient"
+	"weida/broker/api/capacity"
+	"weida/broker/api/status"
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/exit"
 	"weida/cmd/weida/internal/maintenance"
 	"weida/cmd/weida/internal/remote"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/status"
-	"weida/internal/cluster/capacity"
-	"weida/internal/testbed/fields"
-	"weida/internal/testbed/inprocess"
-	"weida/internal/testbed/virtual"
+	"weida/fuzz/testbed/fields"
+	"weida/fuzz/testbed/inprocess"
+	"weida/fuzz/testbed/virtual"
 )
 
 // targetPolicy is a spec under which a queue can drop or refuse messages. The target has one message of jobBytes, and

@@ -12,8 +12,8 @@ import (
 	"strings"
 	"sync"
 
+	"weida/broker/api/wording"
 	"weida/fsync"
-	"weida/internal/admin/wording"
 	"weida/internal/text/input"
 	"weida/internal/text/input/document"
 	"weida/internal/text/spelling"

@@ -8,11 +8,11 @@ import (
 	"slices"
 	"strings"
 
+	"weida/broker/api/adminclient"
+	"weida/broker/api/wording"
 	"weida/broker/control"
+	"weida/broker/control/password"
 	"weida/cmd/weida/internal/terminal"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/wording"
-	"weida/internal/protocol/password"
 	"weida/internal/text/input"
 )
 

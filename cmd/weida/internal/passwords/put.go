@@ -6,10 +6,10 @@ import (
 	"encoding/json"
 	"slices"
 
+	"weida/broker/api/adminclient"
 	"weida/broker/control"
+	"weida/broker/control/password"
 	"weida/broker/wire"
-	"weida/internal/admin/adminclient"
-	"weida/internal/protocol/password"
 )
 
 // Put passes a client's manifest to send, with the hashes for its Password. It starts again if somebody else changes

@@ -12,10 +12,10 @@ import (
 	"strings"
 	"sync"
 
+	"weida/broker/api/adminclient"
+	"weida/broker/api/status"
 	"weida/broker/endpoint"
 	"weida/cmd/weida/internal/exit"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/status"
 )
 
 // Authorities returns the certificate authorities of the members that answer, as PEM. It also fails if one is missing.

@@ -13,13 +13,13 @@ import (
 	"strings"
 	"time"
 
+	"weida/broker/api/adminclient"
+	"weida/broker/api/wording"
 	"weida/broker/client"
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/exit"
 	"weida/cmd/weida/internal/login"
 	"weida/cmd/weida/internal/nodefile"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/wording"
 	"weida/internal/text/input"
 )
 

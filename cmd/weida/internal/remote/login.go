@@ -3,9 +3,9 @@ package remote
 import (
 	"context"
 
+	"weida/broker/api/adminclient"
 	"weida/cmd/weida/internal/exit"
 	"weida/cmd/weida/internal/login"
-	"weida/internal/admin/adminclient"
 )
 
 // adminOfLogin returns the client for the folder of a login. It fails at once if that login has ended.

@@ -12,15 +12,15 @@ import (
 	"sync"
 	"time"
 
+	"weida/broker/api/adminclient"
+	"weida/broker/api/status"
+	"weida/broker/api/wording"
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/endpoint"
 	"weida/broker/wire"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/status"
-	"weida/internal/admin/wording"
+	"weida/broker/wire/retry"
 	"weida/internal/host/wait"
-	"weida/internal/protocol/retry"
 )
 
 const (

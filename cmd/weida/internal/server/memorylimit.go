@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"weida/internal/host/cgroup"
+	"weida/broker/cluster/cgroup"
 	"weida/internal/host/memory"
 	"weida/internal/host/wait"
 )

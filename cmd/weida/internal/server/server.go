@@ -14,16 +14,16 @@ import (
 	"time"
 
 	"weida/broker"
+	"weida/broker/api/status"
+	"weida/broker/connector/amqp"
 	"weida/broker/connector/driver"
-	"weida/broker/peer"
+	"weida/broker/connector/jetstream"
+	"weida/broker/connector/kafka"
+	"weida/broker/connector/rabbitmq"
+	"weida/broker/endpoint/peer"
 	"weida/cmd/weida/internal/exit"
 	"weida/cmd/weida/internal/nodefile"
 	"weida/fsync"
-	"weida/internal/admin/status"
-	"weida/internal/connectors/amqp"
-	"weida/internal/connectors/jetstream"
-	"weida/internal/connectors/kafka"
-	"weida/internal/connectors/rabbitmq"
 	"weida/internal/host/asynclog"
 )
 

@@ -13,9 +13,9 @@ import (
 	"testing"
 
 	"weida/broker"
+	"weida/broker/api/status"
 	"weida/cmd/weida/internal/nodefile"
 	"weida/fsync"
-	"weida/internal/admin/status"
 	"weida/wal"
 )
 

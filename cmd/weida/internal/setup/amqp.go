@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"math"
 
+	"weida/broker/api/status"
 	"weida/cmd/weida/internal/nodefile"
-	"weida/internal/admin/status"
 )
 
 // amqpOffset leads from a node's port to that of its AMQP listener, and from the usual 7443 to the usual 5671.

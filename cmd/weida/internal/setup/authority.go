@@ -13,14 +13,14 @@ import (
 	"strings"
 	"time"
 
+	"weida/broker/api/status"
+	"weida/broker/api/wording"
 	"weida/broker/client"
 	"weida/cmd/weida/internal/durable"
 	"weida/cmd/weida/internal/login"
 	"weida/cmd/weida/internal/nodefile"
 	"weida/cmd/weida/internal/remote"
 	"weida/fsync"
-	"weida/internal/admin/status"
-	"weida/internal/admin/wording"
 	"weida/internal/host/certs"
 	"weida/internal/lists"
 )

@@ -9,13 +9,13 @@ import (
 	"slices"
 	"strings"
 
+	"weida/broker/api/adminclient"
+	"weida/broker/api/wording"
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/exit"
 	"weida/cmd/weida/internal/remote"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/wording"
 )
 
 // clientSetup registers a key for one client, and writes the client's folder.

@@ -13,11 +13,11 @@ import (
 	"strconv"
 	"strings"
 
+	"weida/broker/api/status"
 	"weida/broker/client"
 	"weida/broker/endpoint"
 	"weida/cmd/weida/internal/durable"
 	"weida/fsync"
-	"weida/internal/admin/status"
 	"weida/internal/text/input"
 )
 

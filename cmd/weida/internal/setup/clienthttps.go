@@ -7,12 +7,12 @@ import (
 	"slices"
 	"strings"
 
+	"weida/broker/api/status"
+	"weida/broker/api/wording"
 	"weida/broker/control"
 	"weida/cmd/weida/internal/durable"
 	"weida/cmd/weida/internal/exit"
 	"weida/fsync"
-	"weida/internal/admin/status"
-	"weida/internal/admin/wording"
 	"weida/internal/host/certs"
 	"weida/internal/text/input"
 )

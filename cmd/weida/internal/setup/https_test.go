@@ -9,9 +9,9 @@ import (
 	"strings"
 	"testing"
 
+	"weida/broker/api/status"
 	"weida/broker/control"
 	"weida/cmd/weida/internal/nodefile"
-	"weida/internal/admin/status"
 )
 
 func must(t *testing.T, err error) {

@@ -11,13 +11,13 @@ import (
 	"regexp"
 	"slices"
 
+	"weida/broker/api/status"
+	"weida/broker/api/wording"
 	"weida/cmd/weida/internal/durable"
 	"weida/cmd/weida/internal/exit"
 	"weida/cmd/weida/internal/nodefile"
 	"weida/cmd/weida/internal/remote"
 	"weida/fsync"
-	"weida/internal/admin/status"
-	"weida/internal/admin/wording"
 )
 
 // Issuance writes issuers for members of a running cluster. It changes nothing in the cluster.

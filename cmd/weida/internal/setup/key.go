@@ -7,9 +7,9 @@ import (
 	"os"
 	"path/filepath"
 
+	"weida/broker/api/wording"
 	"weida/broker/endpoint"
 	"weida/fsync"
-	"weida/internal/admin/wording"
 )
 
 // CreateKey makes the key pair dir/name. It never overwrites a key.

@@ -3,9 +3,9 @@ package setup
 import (
 	"context"
 
+	"weida/broker/api/adminclient"
 	"weida/broker/control"
 	"weida/broker/wire"
-	"weida/internal/admin/adminclient"
 )
 
 // ChangeLimits replaces a client's limits. It starts again if somebody else changes the client meanwhile.

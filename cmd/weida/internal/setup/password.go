@@ -5,12 +5,12 @@ import (
 	"fmt"
 	"slices"
 
+	"weida/broker/api/adminclient"
+	"weida/broker/api/wording"
 	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/exit"
 	"weida/cmd/weida/internal/passwords"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/wording"
 )
 
 // SetPassword gives a client a password, and reports whether that has changed the client.

@@ -14,10 +14,10 @@ import (
 	"time"
 
 	"weida/broker/client"
+	"weida/broker/control/clusterid"
 	"weida/broker/endpoint"
 	"weida/cmd/weida/internal/nodefile"
 	"weida/fsync"
-	"weida/internal/cluster/clusterid"
 	"weida/internal/lists"
 	"weida/internal/text/input"
 )

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
+	"weida/broker/api/wording"
 	"weida/cmd/weida/internal/nodefile"
-	"weida/internal/admin/wording"
 )
 
 // identitySections say which node of which cluster a file is for, so they differ between nodes.

@@ -12,7 +12,7 @@ import (
 	"github.com/google/go-cmp/cmp/cmpopts"
 
 	"weida/cmd/weida/internal/nodefile"
-	"weida/internal/testbed/fields"
+	"weida/fuzz/testbed/fields"
 )
 
 // Each setting of a node file reaches the node, survives a rewrite, and is named if a new node does not get it.

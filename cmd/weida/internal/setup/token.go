@@ -7,11 +7,11 @@ import (
 	"slices"
 	"strconv"
 
+	"weida/broker/api/adminclient"
+	"weida/broker/api/wording"
 	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/exit"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/wording"
 )
 
 func newToken() string { return control.TokenPrefix + rand.Text() + rand.Text() }

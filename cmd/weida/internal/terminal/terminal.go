@@ -12,9 +12,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"weida/broker/api/wording"
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/exit"
-	"weida/internal/admin/wording"
 	"weida/internal/host/wait"
 )
 

@@ -9,9 +9,9 @@ import (
 	"net/http/httputil"
 	"strings"
 
+	"weida/broker/api/adminclient"
+	"weida/broker/api/status"
 	"weida/broker/wire"
-	"weida/internal/admin/adminclient"
-	"weida/internal/admin/status"
 )
 
 // localHeaders stay on this machine: the secret, the cookies of other programs on the loopback interface, and the

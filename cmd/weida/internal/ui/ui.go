@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"weida/broker/admin"
-	"weida/internal/admin/adminclient"
+	"weida/broker/api/adminclient"
 )
 
 // Limits of a connection to the port. A body has no limit here, because the node has its own.

@@ -13,7 +13,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"weida/internal/admin/adminclient"
+	"weida/broker/api/adminclient"
 )
 
 const testSecret = "SECRET"

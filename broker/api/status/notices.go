@@ -1,0 +1,119 @@
+package status
+
+import (
+	"slices"
+	"strings"
+
+	"weida/broker/control"
+	"weida/broker/wire/routing"
+)
+
+// Notice is something in the cluster's status that is neither a group's health nor a node's disk.
+type Notice struct {
+	Object  string `json:"object"` // control, or KIND/NAME of a client, connector, exchange, node, queue or quota
+	State   string `json:"state"`  // the phase of a connector, the state of a node, or "failing"
+	Reason  string `json:"reason"`
+	Message string `json:"message"`
+	// Unhealthy says that it makes the cluster not healthy.
+	Unhealthy bool `json:"unhealthy"`
+}
+
+// ReasonDeadLetters is the reason of the notice about a queue whose messages cannot be moved to another queue.
+const ReasonDeadLetters = "DeadLetters"
+
+// reasonDueMessages takes its place for the queue of a delayed exchange.
+const reasonDueMessages = "DueMessages"
+
+// ReasonDataLoss is the reason of the notice about a data-loss event that is not acknowledged. The queue works, so the
+// notice does not make the cluster unhealthy.
+const ReasonDataLoss = "DataLoss"
+
+// The reasons of the reports on policies that a control leader of release 0.7.0 makes.
+const (
+	ReasonOwnValues        = "OwnValues"        // values of queues or exchanges hold against policies
+	ReasonImportedPolicies = "ImportedPolicies" // stored policies have not fully replaced imported ones
+	ReasonOtherHost        = "OtherHost"        // resources take no policy, because their names lie in another host
+)
+
+// notices lists the connectors that do not run, the nodes that cannot be emptied, the nodes' other lasting errors,
+// the queues whose dead letters wait or whose spec cannot be met, those that have had a data-loss event, the
+// stopped bindings, and the certificates that need attention.
+func (c *Cluster) notices() []Notice {
+	list := append(append([]Notice{}, c.restoreNotices()...), c.issuerNotices()...)
+	objects := map[uint64]string{ControlID: ControlName} // by uid; "" for connectors
+	for i := range c.Registry.Connectors {
+		k := &c.Registry.Connectors[i]
+		objects[k.Metadata.UID] = ""
+		for _, x := range c.connectorConditions(k) {
+			state := string(k.Status.Phase)
+			if x.Type == NotServed { // the stored phase is what its node reported last
+				state = "Paused"
+			}
+			list = append(list, Notice{
+				Object: "connector/" + k.Metadata.Name, State: state, Reason: x.Reason, Message: x.Message,
+				Unhealthy: k.Status.Phase == control.Degraded,
+			})
+		}
+	}
+	list = append(list, c.nodeWaitNotices()...)
+	changing := map[uint64]bool{ControlID: true} // by uid
+	for i := range c.Registry.Queues {
+		q := &c.Registry.Queues[i]
+		objects[q.Metadata.UID] = QueueGroup(q.Metadata.Name)
+		changing[q.Metadata.UID] = q.Status.Step != control.Steady
+	}
+	for i := range c.Facts {
+		node := c.nameOf(&c.Facts[i])
+		for _, f := range c.Facts[i].Failures {
+			if f.Reason == ReasonOwnValues || f.Reason == ReasonImportedPolicies || f.Reason == ReasonOtherHost {
+				list = append(list, Notice{Object: "definition/*", State: "overruled", Reason: f.Reason, Message: f.Message})
+				continue
+			}
+			object, known := objects[f.UID]
+			if !known {
+				object = "node/" + node // it cannot clean up after a resource that is gone
+			}
+			if object != "" && f.Reason != ReasonDiverged {
+				list = append(list, failureNotice(object, node, f, changing[f.UID] || c.isEmptied(c.Facts[i].Node)))
+			}
+		}
+		for _, g := range c.Facts[i].Groups {
+			if object := objects[g.ID]; object != "" && g.Live != nil && g.Live.DeadLetterTrouble != "" {
+				reason := ReasonDeadLetters
+				if strings.HasPrefix(object, QueueGroup(routing.DelayQueuePrefix)) {
+					reason = reasonDueMessages
+				}
+				list = append(list, Notice{Object: object, State: "waiting", Reason: reason, Message: g.Live.DeadLetterTrouble})
+			}
+		}
+	}
+	views := c.views()
+	return append(list, slices.Concat(unmetNotices(views), lossNotices(views), c.stoppedNotices(), c.certificateNotices(),
+		c.memoryNotices(), c.slowNotices(), c.repairNotices(), c.zoneNotices(views), c.learnerNotices(views),
+		c.clockNotices(), c.historyNotices(), c.saturationNotices(), c.redoNotices(), pauseNotices(views),
+		leaderNotices(views),
+		c.quotaNotices(), c.overrunNotices(), c.routeGapNotices(),
+		c.tokenNotices())...)
+}
+
+// unmetNotices lists the queues that keep their replicas because their latest spec cannot be met.
+func unmetNotices(views []*view) (list []Notice) {
+	for _, v := range views {
+		if v.unmet != nil && !v.unplaceable() {
+			list = append(list, Notice{Object: v.name, State: "unchanged", Reason: v.unmet.Reason, Message: v.unmet.Message})
+		}
+	}
+	return list
+}
+
+// lossNotices lists the queues that have a data-loss event which is not acknowledged.
+func lossNotices(views []*view) (list []Notice) {
+	for _, v := range views {
+		if g := v.leader; g != nil && g.Live != nil && g.Live.DataLoss.unacknowledged() > 0 {
+			list = append(list, Notice{
+				Object: v.name, State: "recovered", Reason: ReasonDataLoss, Message: g.Live.DataLoss.Summary(),
+			})
+		}
+	}
+	return list
+}

@@ -1,0 +1,72 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"weida/broker/cluster/dormant"
+	"weida/fsync"
+	"weida/internal/host/wait"
+	"weida/raftstore"
+	"weida/wal"
+)
+
+// The host's scrubber reads only open logs. This file reads the dormant ones by the same rules, and opens a damaged one
+// so that it is reported and repaired.
+
+const (
+	// dormantScrubBegins is the latest time after the start at which the first pass begins.
+	dormantScrubBegins = time.Minute
+	// dormantScrubPause is the least time for one log, whose cost is in opening its files.
+	dormantScrubPause = 100 * time.Millisecond
+)
+
+// scrubDormant verifies the dormant logs until there is none, or ctx ends.
+func (m *Manager) scrubDormant(ctx context.Context) {
+	every := cmp.Or(m.c.ScrubEvery, raftstore.ScrubEveryDefault*raftstore.TickEvery)
+	rate := time.Duration(cmp.Or(m.c.ScrubBytes, raftstore.ScrubBytesDefault))
+	for rest := min(every, dormantScrubBegins); rate > 0 && wait.Sleep(ctx, rest); {
+		summaries, began := m.AllDormant(), time.Now()
+		if len(summaries) == 0 {
+			return
+		}
+		var reading time.Duration // the time that the bytes of the pass take at the full rate
+		for _, s := range summaries {
+			took := time.Duration(m.verifyDormant(s)) * time.Second / rate
+			reading += took
+			if !wait.Sleep(ctx, max(took, dormantScrubPause)) {
+				return
+			}
+		}
+		rest = every - time.Since(began)
+		if m.c.ScrubEvery == 0 {
+			rest = min(rest, raftstore.ScrubRest*max(reading, raftstore.TickEvery))
+		}
+	}
+}
+
+// verifyDormant reads the log of a replica that is still dormant, and returns the number of bytes.
+func (m *Manager) verifyDormant(s *dormant.Summary) int64 {
+	uid := s.Group.ID
+	if !m.startup.untouched(uid) {
+		return 0
+	}
+	var found error
+	read, err := m.c.Store.Verify(raftstore.GroupID(uid), func(f wal.Finding) { found = cmp.Or(found, f.Err) })
+	m.dormantScrubbed.Add(uint64(read.Bytes))
+	found = cmp.Or(found, err)
+	if found == nil || fsync.IsShortage(found) || !m.startup.untouched(uid) {
+		return read.Bytes
+	}
+	if read.Damaged > 0 || err != nil { // the opening itself reports and repairs the other findings
+		m.c.Dir.Log.Error("the log of a dormant replica is damaged; it is opened for repair", "queue", s.Group.Queue,
+			"group", uid, "err", found)
+	}
+	m.startup.open(uid)
+	m.Replicas.host.ScrubSoon(raftstore.GroupID(uid))
+	return read.Bytes
+}
+
+// DormantScrubbed returns how many bytes of dormant logs were verified.
+func (m *Manager) DormantScrubbed() uint64 { return m.dormantScrubbed.Load() }

@@ -1,0 +1,106 @@
+package cluster
+
+import (
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+
+	"weida/broker/control"
+	"weida/broker/queue/engine"
+)
+
+// Queues lists the queues that are open on this node. The zero value is empty. Any goroutine may call it.
+type Queues struct {
+	mu     sync.RWMutex
+	byName map[string]*engine.Queue // guarded by mu; the newest queue of each name
+	byUID  map[uint64]*engine.Queue // guarded by mu
+}
+
+// Lookup returns the open queue with a name, or nil.
+func (t *Queues) Lookup(name string) *engine.Queue {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return t.byName[name]
+}
+
+// Of returns the open queue of a resource, or nil. An older or newer queue of the same name does not match.
+func (t *Queues) Of(k *control.Queue) *engine.Queue {
+	if q := t.Lookup(k.Metadata.Name); q != nil && uint64(q.ID()) == k.Metadata.UID {
+		return q
+	}
+	return nil
+}
+
+// All returns the open queues, sorted by name.
+func (t *Queues) All() []*engine.Queue {
+	list := t.Unsorted()
+	slices.SortFunc(list, func(a, b *engine.Queue) int { return strings.Compare(a.Name(), b.Name()) })
+	return list
+}
+
+// Unsorted returns the open queues in no order.
+func (t *Queues) Unsorted() []*engine.Queue {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return slices.Collect(maps.Values(t.byName))
+}
+
+// Len counts the open queues.
+func (t *Queues) Len() int {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return len(t.byName)
+}
+
+// Led returns the open queues that this node serves, in no order.
+func (t *Queues) Led() []*engine.Queue {
+	list := t.Unsorted()
+	return slices.DeleteFunc(list, func(q *engine.Queue) bool { return q.Leadership().Local == nil })
+}
+
+// Put lists an open queue, in place of any older one of its name.
+func (t *Queues) Put(q *engine.Queue) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.byName == nil {
+		t.byName, t.byUID = make(map[string]*engine.Queue), make(map[uint64]*engine.Queue)
+	}
+	t.byUID[uint64(q.ID())] = q
+	if other := t.byName[q.Name()]; other == nil || other.ID() <= q.ID() {
+		t.byName[q.Name()] = q
+	}
+}
+
+// byGroup returns the open queue of a group, or nil.
+func (t *Queues) byGroup(group uint64) *engine.Queue {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return t.byUID[group]
+}
+
+// close stops a queue and removes it from the list. q may be nil.
+func (t *Queues) close(q *engine.Queue) {
+	if q == nil {
+		return
+	}
+	q.Stop()
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.byName[q.Name()] == q {
+		delete(t.byName, q.Name())
+	}
+	if uid := uint64(q.ID()); t.byUID[uid] == q {
+		delete(t.byUID, uid)
+	}
+}
+
+// markReady lets streams into a queue if the registry says that it is ready, and reports whether it says so. Lookups
+// call it too: a client that has seen the queue ready in the registry must find it ready before the reconciler runs.
+func markReady(q *engine.Queue, k *control.Queue) bool {
+	ready := k.Status.ObservedGeneration > 0 && k.Metadata.DeletionTimestamp == 0
+	if ready {
+		q.SetReady()
+	}
+	return ready
+}

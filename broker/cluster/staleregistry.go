@@ -1,0 +1,60 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"weida/broker/endpoint/peer"
+	"weida/internal/host/wait"
+)
+
+// A node whose replica of the control log has gone back in time or diverged never learns another change. It would route
+// by old bindings, admit revoked clients, and own queues that have moved. So it leaves the cluster, like any copy.
+
+// staleRegistryError says why the node has left, and what the operator must know of its queues.
+type staleRegistryError struct {
+	text      string
+	displaced peer.DisplacedError
+}
+
+func (e *staleRegistryError) Error() string { return e.text }
+
+// Unwrap returns a *peer.DisplacedError, because the process must exit for the same reason.
+func (e *staleRegistryError) Unwrap() error { return &e.displaced }
+
+// leaveIfStale displaces the node once its registry is known not to be the cluster's.
+func (m *Manager) leaveIfStale(ctx context.Context) {
+	if wait.For(ctx, m.Registry.Stale()) {
+		m.displaced.set(&staleRegistryError{text: m.Registry.Err().Error() + m.queuesAtRisk()})
+	}
+}
+
+// queuesAtRisk describes the queues of this node that the cluster has forgotten, and those that have no other copy.
+func (m *Manager) queuesAtRisk() (text string) {
+	conflict := m.Registry.Group().Status().Replication.Conflict
+	var forgotten, single []string
+	for _, k := range m.Registry.Copy().Queues {
+		row := m.self.replica(&k)
+		switch uid := k.Metadata.UID; {
+		case row == nil:
+		case conflict != nil && !conflict.State && uid >= uint64(conflict.Index): // a uid is the index of its entry
+			about := fmt.Sprintf("%q in groups/%d", k.Metadata.Name, uid)
+			if q := m.Queues.Of(&k); q != nil {
+				about += fmt.Sprintf(" with %d messages", q.Counts().Present())
+			}
+			forgotten = append(forgotten, about)
+		case row.Owner && conflict == nil:
+			single = append(single, fmt.Sprintf("%q", k.Metadata.Name))
+		}
+	}
+	if len(forgotten) > 0 {
+		text += "; the cluster does not know these queues, so move their directories there too: " +
+			strings.Join(forgotten, ", ")
+	}
+	if len(single) > 0 {
+		text += "; these queues have no other replica, and have lost what they stored after that state: " +
+			strings.Join(single, ", ")
+	}
+	return text
+}

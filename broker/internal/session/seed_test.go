@@ -1,5 +1,0 @@
-package session
-
-import "weida/internal/testbed/testseed"
-
-func init() { testseed.FixRapid() }

@@ -1,0 +1,54 @@
+package operations
+
+import (
+	"context"
+	"time"
+
+	"weida/broker/api/status"
+	"weida/broker/control"
+	"weida/broker/operations/activity"
+	"weida/broker/queue"
+	"weida/internal/host/wait"
+)
+
+// commonTime returns the time on which this node and its peers agree.
+func (o *Node) commonTime() time.Time { return o.cluster.Clocks.Own().Add(-o.cluster.Clocks.Offset()) }
+
+// recordActivity samples the queues that this node leads, until ctx ends. It wakes none of them.
+func (o *Node) recordActivity(ctx context.Context) {
+	for at := o.commonTime(); ; at = o.commonTime().Round(activity.Step) {
+		led := make(map[uint64]activity.Counts)
+		for _, q := range o.cluster.Queues.Led() {
+			led[uint64(q.ID())] = activityCounts(q.Counts())
+		}
+		o.activity.Record(at, led, o.c.Latency.Histograms())
+		next := at.Round(activity.Step).Add(activity.Step)
+		if !wait.Sleep(ctx, min(next.Sub(o.commonTime()), 2*activity.Step)) {
+			return
+		}
+	}
+}
+
+func activityCounts(k queue.Counts) activity.Counts {
+	settled := k.Accepted + k.Rejected + k.Released + k.DeadLettered + k.Dead
+	return activity.Counts{In: k.In, Depth: k.Present(), Unsettled: k.Unsettled, Settled: settled}
+}
+
+var readActivity = nodeFunc("activity",
+	func(o *Node, _ context.Context, q status.ActivityQuery) ([]status.ActivityPoint, error) {
+		return o.activity.Points(q), nil
+	})
+
+// Activity implements admin.Node.
+func (o *Node) Activity(ctx context.Context, q status.ActivityQuery) status.Activity {
+	byNode := make(map[string][]status.ActivityPoint)
+	members := o.Nodes()
+	answers := askAll(members, func(n *control.Node) []status.ActivityPoint {
+		points, _ := readActivity.on(ctx, o, n.Number(), q) // the result names a node without points
+		return points
+	})
+	for i, points := range answers {
+		byNode[members[i].Metadata.Name] = points
+	}
+	return activity.Merge(byNode, o.commonTime())
+}

@@ -1,0 +1,186 @@
+package operations
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"weida/broker/api/status"
+	"weida/broker/control"
+	"weida/broker/queue"
+	"weida/broker/queue/engine"
+	"weida/internal/host/wait"
+	"weida/internal/lists"
+	"weida/raftstore"
+)
+
+// Live implements admin.Node.
+func (o *Node) Live(uid uint64) (status.Live, bool) {
+	summary := o.cluster.Dormant(uid) // first, so that a replica which opens meanwhile is not missed
+	q := o.openQueue(uid)
+	if q == nil {
+		return o.dormantLive(summary)
+	}
+	raft := q.Group().Status()
+	if raft.Role != raftstore.Owner && raft.Role != raftstore.LeaderRole {
+		return status.Live{}, false // only the leader reports these numbers
+	}
+	live := status.Live{
+		Leader: o.c.Name, Term: uint64(raft.Marks.Term), DiskBytes: uint64(raft.Store.PhysicalBytes),
+		Consumers: q.Stats().Consumers, OldestAgeSeconds: q.OldestAge().Seconds(),
+		OldestReadyAgeSeconds: q.OldestReadyAge().Seconds(),
+	}
+	now := q.Time()
+	q.Read(func(s *queue.State) {
+		keys := s.Keys(now)
+		live.Keys, live.Repeats, live.KeyWindowSeconds = keys.Remembered, keys.Repeats, float64(keys.Window)/1000
+		k := s.Counts()
+		live.StalledSeconds = o.activity.Stalled(uid, activityCounts(k)).Seconds()
+		live.In, live.Ready, live.Unsettled = k.In, k.Ready, k.Unsettled
+		live.Accepted, live.Rejected, live.Purged = k.Accepted, k.Rejected, k.Purged
+		live.Released, live.Bytes = k.Released, k.Bytes-queue.MessageCost*k.Present()
+		live.Delayed, live.Dead, live.TimedOut, live.Dropped = k.Delayed, k.Dead, k.TimedOut, k.Dropped
+		live.DeadLettered, live.Redriven, live.Expired, live.Exhausted = k.DeadLettered, k.Redriven, k.Expired, k.Exhausted
+		live.Subscriptions, live.Producers = s.Subscriptions(), s.Producers()
+		live.Blocked, live.MessageGroups = k.Blocked, s.MessageGroups()
+		live.Consumers += s.BusyPolls()
+		live.DataLoss, live.Streamed, live.Pause = dataLossOf(s), k.Streamed, pauseOf(s, now)
+	})
+	if raft.ReadOnly != nil {
+		live.Trouble = raft.ReadOnly.Error()
+	}
+	live.DeadLetterTrouble, live.History = q.MoveTrouble(), o.historyOf(q)
+	o.addNotices(&live, q)
+	return live, true
+}
+
+// allGroups is no group's id. It selects every group.
+const allGroups = 0
+
+// Local implements admin.Node.
+func (o *Node) Local() status.Facts { return o.facts(allGroups) }
+
+// facts reports on the control group, and on one other group or allGroups.
+func (o *Node) facts(group uint64) status.Facts {
+	disk := o.disk()
+	f := status.Facts{
+		Node: o.number(), Name: o.c.Name, At: o.cluster.Clocks.Own().UnixMilli(), Disk: &disk,
+		MaxClusterVersion: o.c.MaxVersion, HoldVersion: o.c.HoldVersion,
+		ClockOffsetMS: o.cluster.Clocks.Offset().Milliseconds(),
+		Groups:        []status.Group{status.GroupOf(o.registry.Group().Status(), "", raftstore.TickEvery)},
+	}
+	f.Latency, f.Kafka, f.Unopened = o.c.Latency.Histograms(), o.Ports.Kafka.Load(), o.cluster.Unopened()
+	f.Slow = string(o.slow.Sign())
+	records := o.queuesOf(group)
+	for i := range records {
+		if q, s := o.cluster.ReplicaOf(&records[i]); q != nil {
+			f.Groups = append(f.Groups, o.groupOf(q))
+		} else if s != nil {
+			f.Groups = append(f.Groups, o.dormantGroup(s))
+		}
+	}
+	f.Diverged, f.Failures = o.cluster.Replicas.Divergences(records), o.registry.Failures()
+	if group == allGroups {
+		f.Connectors, f.Certificate = o.Connectors(), o.c.Certificate(o.Address())
+		f.Issuers = o.c.IssuerKeys()
+		f.Overruns = o.Ports.AMQP.Load().Overruns()
+		for _, gap := range o.c.Router.RouteGaps() {
+			f.RouteGaps = append(f.RouteGaps, status.RouteGap(gap))
+		}
+	}
+	if group == allGroups || group == status.ControlID {
+		f.Memory, f.Build, f.Process = o.memoryState(), o.c.Build, o.process()
+	}
+	if group == status.ControlID && f.Process.ID != 0 {
+		f.Process.Sockets = countSockets()
+	}
+	return f
+}
+
+// groupOf reports on an open replica.
+func (o *Node) groupOf(q *engine.Queue) status.Group {
+	raft, counts := q.Group().Status(), q.Counts()
+	g := status.GroupOf(raft, q.Name(), raftstore.TickEvery)
+	g.Tail = &status.Tail{Term: uint64(raft.LastTerm), Messages: counts.Present(), NextOffset: counts.In}
+	if ref := raft.Damage.Shared; ref != (raftstore.BodyRef{}) {
+		q.Read(func(s *queue.State) {
+			if offset, found := s.OffsetOf(queue.Ref{Term: uint64(ref.Term), Seq: ref.Seq}); found {
+				g.Damage.Offset = &offset
+			}
+		})
+	}
+	if live, ok := o.Live(g.ID); ok {
+		g.Live = &live
+		terms := lists.Map(q.TermStarts(), func(t engine.TermStart) status.TermStart { return status.TermStart(t) })
+		if g.Replication != nil && len(terms) > 0 {
+			g.TermStarts = &terms
+		}
+	}
+	return g
+}
+
+// queuesOf returns the records of the queues that a group id selects.
+func (o *Node) queuesOf(group uint64) []control.Queue {
+	if group == allGroups {
+		return o.registry.Copy().Queues
+	}
+	k, ok := o.registry.QueueOf(group)
+	if !ok {
+		return nil
+	}
+	if o.cluster.Dormant(group) == nil {
+		o.cluster.Hasten(group)
+	}
+	return []control.Queue{k}
+}
+
+// Others implements admin.Node.
+func (o *Node) Others(ctx context.Context) []status.Facts { return o.otherFacts(ctx, allGroups) }
+
+// GroupFacts implements admin.Node.
+func (o *Node) GroupFacts(ctx context.Context, group uint64) []status.Facts {
+	return append([]status.Facts{o.facts(group)}, o.otherFacts(ctx, group)...)
+}
+
+// readFacts asks for the facts about one group, or about allGroups.
+var readFacts = declare(nodeCall[none, *status.Facts]{
+	name: "groups",
+	serve: func(o *Node, _ context.Context, group uint64, _ none) (*status.Facts, error) {
+		return new(o.facts(group)), nil
+	},
+})
+
+func (o *Node) otherFacts(ctx context.Context, group uint64) []status.Facts {
+	return askAll(o.others(), func(node *control.Node) (f status.Facts) {
+		o.awaitFirstLink(ctx, raftstore.NodeID(node.Number()))
+		facts, err := readFacts.forGroup(ctx, o, node.Number(), group, none{})
+		if peers := o.cluster.Peers; err != nil && peers != nil {
+			err = cmp.Or(peers.Links().Outdated(raftstore.NodeID(node.Number())), err)
+		}
+		switch {
+		case err != nil:
+			f.Why = err.Error()
+		case facts == nil:
+			f.Why = "its reply was empty"
+		default:
+			f = *facts
+		}
+		f.Node, f.Name = node.Number(), node.Metadata.Name
+		return f
+	})
+}
+
+const (
+	// linkWait is how long after its start a node expects its links. A peer that is down delays the others by a second.
+	linkWait = 1500 * time.Millisecond
+	linkPoll = 10 * time.Millisecond
+)
+
+// awaitFirstLink keeps a node that has just started from reporting a peer as away before it has tried to reach it.
+func (o *Node) awaitFirstLink(ctx context.Context, node raftstore.NodeID) {
+	for o.cluster.Peers != nil && !o.cluster.Peers.Links().Reachable(node) {
+		if due := o.linksDue.Load(); due != nil && time.Now().After(*due) || !wait.Sleep(ctx, linkPoll) {
+			return
+		}
+	}
+}

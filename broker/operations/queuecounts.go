@@ -1,0 +1,143 @@
+package operations
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"weida/broker/api/status"
+	"weida/broker/control"
+	"weida/broker/queue/engine"
+	"weida/broker/queue/traffic"
+	"weida/broker/rabbit/amqp"
+	"weida/broker/wire"
+)
+
+// This file reports the counts of queues to those who poll them. It commits nothing, so an idle queue stays quiescent.
+
+var countOne = declareOnLeader(leaderCall[none, status.QueueCounts]{
+	name: "queueCounts",
+	serve: func(l ledQueue, _ context.Context, _ none) (status.QueueCounts, *wire.Error) {
+		k, exists := l.node.registry.QueueOf(uint64(l.q.ID()))
+		if !exists {
+			return status.QueueCounts{}, queueDeleted()
+		}
+		counts, leads := polledCounts(l.q, &k, l.node.reachedNodes())
+		if !leads {
+			return counts, notLeading()
+		}
+		counts.Leader = l.node.number()
+		return counts, nil
+	},
+	dormant: func(o *Node, uid uint64) (status.QueueCounts, bool) {
+		k, _ := o.registry.QueueOf(uid)
+		_, s := o.cluster.ReplicaOf(&k)
+		counts, leads := dormantCounts(s, &k, o.reachedNodes())
+		counts.Leader = o.number()
+		return counts, leads
+	},
+})
+
+// QueueCounts asks the leader of the queue with a uid, and no other node.
+func (o *Node) QueueCounts(ctx context.Context, uid uint64) (status.QueueCounts, error) {
+	counts, err := countOne.onLeader(ctx, o, uid, none{})
+	counts.At = time.Now()
+	return counts, err
+}
+
+var countLed = nodeFunc("ledCounts",
+	func(o *Node, _ context.Context, _ none) ([]status.QueueCounts, error) {
+		queues, reached := o.registry.Copy().Queues, o.reachedNodes()
+		list := make([]status.QueueCounts, 0, len(queues)/max(len(reached), 1))
+		for i := range queues {
+			q, s := o.cluster.ReplicaOf(&queues[i])
+			counts, leads := dormantCounts(s, &queues[i], reached)
+			if q != nil {
+				counts, leads = polledCounts(q, &queues[i], reached)
+			}
+			if leads {
+				list = append(list, counts)
+			}
+		}
+		return list, nil
+	})
+
+// AllQueueCounts asks each node once for the queues that it leads. The result is by uid, and lacks the queues whose
+// leaders did not answer.
+func (o *Node) AllQueueCounts(ctx context.Context) map[uint64]*status.QueueCounts {
+	answers := askAll(o.Nodes(), func(member *control.Node) []status.QueueCounts {
+		list, _ := countLed.on(ctx, o, member.Number(), none{}) // empty after an error
+		now := time.Now()
+		for i := range list {
+			list[i].Leader, list[i].At = member.Number(), now
+		}
+		return list
+	})
+	all := make(map[uint64]*status.QueueCounts, len(o.registry.Copy().Queues))
+	for _, list := range answers {
+		for i := range list {
+			if other := all[list[i].UID]; other == nil || other.Term < list[i].Term {
+				all[list[i].UID] = &list[i]
+			}
+		}
+	}
+	return all
+}
+
+// reachedNodes returns the numbers of this node and of those to which it has a link.
+func (o *Node) reachedNodes() (numbers []uint64) {
+	for _, n := range o.Nodes() {
+		if n.Spec.Fingerprint == o.c.Fingerprint || o.reaches(n.Number()) {
+			numbers = append(numbers, n.Number())
+		}
+	}
+	return numbers
+}
+
+// polledCounts returns false unless this node leads a queue. A leader that reaches no majority may have been replaced.
+func polledCounts(q *engine.Queue, k *control.Queue, reached []uint64) (_ status.QueueCounts, leads bool) {
+	l := q.Leadership()
+	if l.Local == nil || !q.Ready() || q.Replicated() && !hasMajority(k.Status.Placement, reached) {
+		return status.QueueCounts{}, false
+	}
+	report, consumers, n := q.Traffic(), q.Consumers(), q.Counts()
+	counts := status.QueueCounts{
+		UID: k.Metadata.UID, Term: uint64(l.Term), Ready: n.Ready, Unsettled: n.Unsettled, Consumers: consumers,
+		Dead: n.Dead, Delayed: n.Delayed,
+		In: n.In, Accepted: n.Accepted, Failed: n.Released + n.Rejected + n.TimedOut,
+		Delivered: report.Now.Delivered, Refused: report.Now.Refused,
+		Earlier: earlierCounts(report.Earlier), WindowMS: report.Window.Milliseconds(),
+	}
+	if k.Spec.Stream {
+		history, _, _ := q.History() // zero until the spec has reached the queue's log
+		counts.Ready, counts.Consumers = history.Messages, history.Connected
+		counts.Earlier.Ready = counts.Ready - min(counts.Ready, counts.In-counts.Earlier.In) // as if none were cut
+	}
+	if k.Spec.Delivery.SingleActiveConsumer {
+		for _, u := range q.Subscriptions() {
+			if u.Active {
+				counts.Active = amqp.ActiveConsumerOf(u.Owner)
+			}
+		}
+	}
+	return counts, true
+}
+
+func earlierCounts(f traffic.Figures) *status.QueueCounts {
+	return &status.QueueCounts{
+		Ready: f.Ready, Unsettled: f.Unsettled, In: f.In, Accepted: f.Accepted, Delivered: f.Delivered, Refused: f.Refused,
+	}
+}
+
+func hasMajority(placement []control.Replica, reached []uint64) bool {
+	voters, present := 0, 0
+	for i := range placement {
+		if r := &placement[i]; !r.Learner {
+			voters++
+			if slices.Contains(reached, r.Number) {
+				present++
+			}
+		}
+	}
+	return 2*present > voters
+}

@@ -1,0 +1,83 @@
+package mover
+
+import (
+	"time"
+
+	"weida/broker/control"
+	"weida/broker/queue"
+	"weida/broker/wire"
+	"weida/broker/wire/amqp/properties"
+	"weida/broker/wire/deaths"
+	"weida/broker/wire/routing"
+)
+
+// In the queue of a delayed exchange, a message is dead when it is due, and that exchange is its dead-letter exchange.
+// This file has what differs from the move of a dead letter. docs/internals/design.md has the rules.
+
+// ExchangeWait is how long due messages wait for the next exchange of the name of an auto-delete one that has ended.
+const ExchangeWait = 5 * time.Minute
+
+// dueRouting is the state of a Mover of due messages.
+type dueRouting struct {
+	exchange      uint64    // the uid that the exchange had at the last message without a route; 0 if it was absent
+	exchangeSince time.Time // of the first such message since that uid has changed; or zero
+	restingSince  time.Time // when the last step has found nothing to do; or zero
+}
+
+// routesDue reports whether the queue is that of a delayed exchange.
+func (m *Mover) routesDue() bool { return m.q.Spec().Delays }
+
+// Rest returns how much of the wait after the last Step has to pass although there is new work. A message that becomes
+// due does not wait for the next attempt at another target.
+func (m *Mover) Rest(wait time.Duration) time.Duration {
+	if m.due.restingSince.IsZero() {
+		return wait
+	}
+	return min(wait, time.Millisecond+time.Duration(m.passed)*waitPerPassed)
+}
+
+// endRest counts the time for which a Mover of due messages has had nothing to do.
+func (m *Mover) endRest() {
+	if m.due.restingSince.IsZero() {
+		return
+	}
+	rested := m.q.Clock().Now().Sub(m.due.restingSince)
+	m.due.restingSince = time.Time{}
+	m.blocked.countIdle(rested)
+	m.retryUnfit(rested)
+}
+
+// keepsOrigin reports whether a due message was a dead letter before its delay. Its target then trusts its origin.
+func (m *Mover) keepsOrigin(msg *queue.Message) bool {
+	if !m.routesDue() {
+		return false
+	}
+	past, _ := m.pastOf(msg) // the move of an unreadable message fails
+	return past.trusted
+}
+
+// readableDue is readable for a due message.
+func (r *deadLetterRouter) readableDue(h wire.Headers, past *messagePast) routing.Message {
+	if died := deaths.Of(h); past.trusted && len(died) > 0 {
+		return properties.DeadLetter(h, died, routing.PrefixIn(r.policy.DeadLetterExchange, ""))
+	}
+	table := &properties.Table{Headers: h}
+	return routing.Message{Header: table.Lookup, HeaderType: table.Type, HeaderBytes: table.Bytes()}
+}
+
+// hasNoRoute reports whether a due message that reaches no queue is dropped. One that a stopped route matches waits.
+// So does one that a successor of its auto-delete exchange may yet get a binding for.
+func (m *Mover) hasNoRoute(s *control.State, exchange string, msg *routing.Message) bool {
+	e, found := s.Exchange(exchange)
+	now := m.q.Clock().Now()
+	if m.due.exchangeSince.IsZero() || m.due.exchange != e.Metadata.UID {
+		m.due.exchange = e.Metadata.UID
+		m.due.exchangeSince = now
+	}
+	isSuccessor := e.Metadata.UID > uint64(m.q.ID()) // a uid is the index of the entry that created the resource
+	awaitsBindings := !found || (e.Spec.AutoDelete && (isSuccessor || e.Status.Bindings == 0))
+	if awaitsBindings && now.Sub(m.due.exchangeSince) < ExchangeWait {
+		return false
+	}
+	return !found || !control.RoutesOf(s).WouldRoute(e.Metadata.UID, msg)
+}

@@ -1,0 +1,210 @@
+package declare
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"weida/broker/access"
+	"weida/broker/admin/httpapi"
+	"weida/broker/api/adminclient"
+	"weida/broker/control"
+	"weida/broker/control/feature"
+	"weida/broker/endpoint"
+	"weida/internal/host/wait"
+)
+
+// The registry itself gives queues and exchanges the values of their policies. This file does the rest. It stores a
+// standard exchange once a policy gives it an alternate exchange. Below feature.ComputedPolicies, it also writes the
+// values into the specs.
+
+const (
+	// reconcileDelay lets changes accumulate, and lets the request that has made one apply the policies itself.
+	reconcileDelay = time.Second
+	// reconcileRetry is the time after which a resource that cannot take its policies is tried again.
+	reconcileRetry = 10 * time.Second
+)
+
+func (s *Scope) withAdminRole() requester {
+	who := s.Caller().Who
+	who.Role = endpoint.RoleAdmin
+	return s.adminAs(who)
+}
+
+// WritePolicy applies or deletes the definition of a policy, and waits until that has taken effect. It acts with the
+// role admin, under the caller's name. A dry run only checks.
+func (s *Scope) WritePolicy(ctx context.Context, m *control.Mutation, dry bool) error {
+	var version uint64
+	var hasImported bool
+	s.Read(func(state *control.State) {
+		version = state.Version()
+		hasImported = state.HasImportedValues(s.Prefix)
+	})
+	if hasImported {
+		return mismatch("the virtual host has imported policies, which can be changed from cluster version %d on; "+
+			"upgrade all nodes", feature.ComputedPolicies)
+	}
+	if err := s.checkPolicy(ctx, m); err != nil {
+		return err
+	}
+	err := s.withAdminRole().change(ctx, func(api *adminclient.Client) (uint64, error) {
+		if m.Verb == control.Delete {
+			_, err := api.Delete(ctx, m.Kind, m.Name, adminclient.DeleteOptions{})
+			return 0, err
+		}
+		manifest := adminclient.NewManifest(m.Kind, m.Name, m.Definition)
+		_, err := api.Apply(ctx, manifest, adminclient.ChangeOptions{DryRun: dry})
+		return 0, err
+	})
+	if dry || (err != nil && !errors.Is(err, ErrOvertaken)) { // another request has deleted the policy
+		return err
+	}
+	if !s.CatchUp(ctx) {
+		return Unavailable("the change is stored, and no leader of the control group confirms its effect")
+	}
+	err = s.applyPolicies(ctx)
+	s.awaitSpecs(ctx, version)
+	if IsLasting(err) { // it may be that of another policy, and the control leader reports it
+		return nil
+	}
+	return err
+}
+
+// update applies a spec to a resource that has a version, or creates one without. It acts with the role admin, under
+// the caller's name. setBy is the client whose permissions a dead-letter route or an alternate exchange is to need.
+func (s *Scope) update(ctx context.Context, m *adminclient.Manifest, version uint64, setBy string, cut bool) error {
+	ctx = httpapi.WithSetter(ctx, setBy)
+	return s.withAdminRole().change(ctx, func(api *adminclient.Client) (uint64, error) {
+		updated, err := api.Apply(ctx, m, adminclient.ChangeOptions{Expected: &version, CutHistory: cut})
+		if err != nil {
+			return 0, err
+		}
+		return updated.Metadata.ResourceVersion, nil
+	})
+}
+
+// checkPolicy returns a refusal if a queue cannot take the values that the mutation of a policy gives it.
+func (s *Scope) checkPolicy(ctx context.Context, m *control.Mutation) error {
+	var queues []control.QueueEffect
+	s.Read(func(state *control.State) {
+		if state.ClusterVersion() < feature.ComputedPolicies {
+			queues, _ = state.PolicyEffects(m)
+		}
+	})
+	return Each(queues, func(e *control.QueueEffect) error {
+		_, err := s.checkRemovals(ctx, e)
+		return err
+	})
+}
+
+// applyPolicies gives the resources the values of their policies that they lack. It goes on after an error, and
+// returns the first. The caller needs no permission.
+func (s *Scope) applyPolicies(ctx context.Context) error {
+	return untilDecided(func() error {
+		var queues []control.QueueEffect
+		var exchanges []control.ExchangeEffect
+		s.Read(func(state *control.State) { queues, exchanges = state.PolicyEffects(nil) })
+		failed, fail := context.WithCancelCause(context.Background())
+		defer fail(nil)
+		note := func(err error) {
+			if err != nil {
+				fail(err)
+			}
+		}
+		_ = Each(exchanges, func(e *control.ExchangeEffect) error {
+			m := adminclient.NewManifest(control.KindExchange, e.Before.Metadata.Name, e.After)
+			note(s.update(ctx, m, e.Before.Metadata.ResourceVersion, "", false))
+			return nil
+		})
+		_ = Each(queues, func(e *control.QueueEffect) error {
+			note(s.applyToQueue(ctx, e))
+			return nil
+		})
+		return context.Cause(failed)
+	})
+}
+
+func (s *Scope) applyToQueue(ctx context.Context, e *control.QueueEffect) error {
+	cut, err := s.checkRemovals(ctx, e)
+	if err != nil {
+		return err
+	}
+	m := adminclient.NewManifest(control.KindQueue, e.Before.Metadata.Name, e.After)
+	return s.update(ctx, m, e.Before.Metadata.ResourceVersion, e.SetterOf(), cut)
+}
+
+// awaitSpecs waits briefly until the queues have put the specs into effect that they have got since a version of the
+// registry. A queue without a leader does so later.
+func (d *Declarer) awaitSpecs(ctx context.Context, since uint64) {
+	ctx, cancel := context.WithTimeout(ctx, CountTimeout)
+	defer cancel()
+	var queues []control.Queue
+	d.Read(func(state *control.State) { queues = state.Queues() })
+	for _, q := range queues {
+		if q.Metadata.ResourceVersion > since {
+			d.Await(ctx, func(state *control.State) bool {
+				now, exists := state.QueueOf(q.Metadata.UID)
+				return !exists || IsDeleting(&now) || now.Status.ObservedGeneration >= q.Metadata.Generation
+			})
+		}
+	}
+}
+
+// checkRemovals refuses a lower time to live or limit of history that would delete messages at once. It reports
+// whether the spec keeps less history.
+func (s *Scope) checkRemovals(ctx context.Context, e *control.QueueEffect) (cuts bool, _ error) {
+	lowersTTL, cuts := e.After.ExpiresSooner(&e.Before.Spec), e.After.KeepsLessHistory(e.Before.Spec)
+	if !lowersTTL && !cuts {
+		return false, nil
+	}
+	subject := fmt.Sprintf("the queue %.160q", e.Before.Metadata.Name)
+	api := adminclient.Over(httpapi.InProcess{Handler: s.Admin, Caller: s.asNode(s.From).caller, From: s.From})
+	described, err := api.Queue(ctx, e.Before.Metadata.Name)
+	if err != nil || described.Live == nil {
+		return false, Unavailable("no leader of %s says which messages it has", subject)
+	}
+	live, limits := described.Live, e.After.History
+	deletes := lowersTTL && live.OldestAgeSeconds >= time.Duration(e.After.Delivery.TTL).Seconds()
+	if kept := live.History; cuts && kept != nil && kept.Messages > 0 {
+		deletes = (limits.Age != 0 && kept.OldestAgeSeconds >= time.Duration(limits.Age).Seconds()) ||
+			(limits.Bytes != 0 && kept.Bytes > limits.Bytes)
+	}
+	if deletes {
+		return false, mismatch("%s has messages that the policy would delete at once; consume them first, or upgrade "+
+			"all nodes to cluster version %d", subject, feature.ComputedPolicies)
+	}
+	return cuts, nil
+}
+
+// ReconcilePolicies calls applyPolicies after changes, until ctx ends. It is for the control leader.
+func (d *Declarer) ReconcilePolicies(ctx context.Context) {
+	const from = "policies"
+	s := &Scope{Declarer: d, Caller: func() access.Caller { return d.asNode(from).caller }, From: from}
+	var reported string
+	for wait.Sleep(ctx, reconcileDelay) {
+		var seen []control.Definition
+		var version uint64
+		d.Read(func(state *control.State) { seen, version = state.Definitions(), state.Version() })
+		limited, cancel := context.WithTimeout(ctx, Timeout)
+		err := s.applyPolicies(limited)
+		cancel()
+		if err != nil && ctx.Err() == nil {
+			if text := fmt.Sprint(err); text != reported {
+				reported = text
+				d.Log.Warn("a resource cannot take the values of its policies", "err", err)
+			}
+			if IsLasting(err) {
+				wait.Sleep(ctx, reconcileRetry)
+			}
+			continue
+		}
+		d.Await(ctx, func(state *control.State) bool {
+			now := state.Definitions() // the registry replaces a list that changes
+			if state.ClusterVersion() < feature.ComputedPolicies {
+				return len(now)+len(seen) > 0 && state.Version() != version
+			}
+			return len(now) > 0 && (len(now) != len(seen) || &now[0] != &seen[0])
+		})
+	}
+}

@@ -1,0 +1,88 @@
+package exchange
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"weida/broker/client"
+	"weida/broker/control"
+	"weida/broker/wire"
+	"weida/broker/wire/amqp/properties"
+	"weida/broker/wire/schedule"
+	"weida/internal/host/wait"
+)
+
+// A message that asks a delayed exchange for a delay is scheduled in the queue of that exchange, whose mover routes it
+// when it is due. Below feature.DelayQueues it is routed at once, and each copy is scheduled in its own queue.
+
+// delayQueuePoll is the time between two looks for the queue of a new delayed exchange.
+const delayQueuePoll = 2 * time.Millisecond
+
+// delay is what differs in the copies that have passed a delayed exchange. It is zero if none does.
+type delay struct {
+	headers wire.Headers
+	length  time.Duration // 0 if the headers name a later time of day
+}
+
+// asksDelay reports whether a delayed exchange holds the message. readDelay refuses one with an invalid delay.
+func (m *Message) asksDelay() bool {
+	length, err := properties.Delay(m.message.Headers)
+	return length != 0 || err != nil
+}
+
+// routeHeld is route that waits for up to Patience while a delayed exchange has no queue yet.
+func (m *Message) routeHeld(find func(*control.State)) {
+	for began := time.Now(); ; {
+		m.awaitsQueue = false
+		m.route(find)
+		if m.outdated && !m.hasRoute() && m.router.follower.awaitElection() {
+			m.outdated = false
+			continue
+		}
+		if !m.awaitsQueue || time.Since(began) > Patience || m.router.follower.isSilent() ||
+			!wait.Sleep(m.router.ctx, delayQueuePoll) {
+			return
+		}
+	}
+}
+
+// readDelay sets m.delay if the message has passed a delayed exchange and asks it for a delay. The code of a refusal is
+// wire.OutOfRange.
+func (m *Message) readDelay() *wire.Error {
+	if !slices.ContainsFunc(m.queues, func(q *destination) bool { return q.delayed }) {
+		return nil
+	}
+	length, err := properties.Delay(m.message.Headers)
+	if err != nil {
+		return &wire.Error{Code: wire.OutOfRange, Detail: "A delayed exchange refuses the message: " + err.Error()}
+	}
+	if length == 0 {
+		return nil
+	}
+	for _, q := range m.queues {
+		if q.delayed && q.stream {
+			return &wire.Error{Code: wire.OutOfRange, Detail: fmt.Sprintf("A delayed exchange routes the message to the "+
+				"stream %q, which cannot delay it; bind a queue instead, or the stream to another exchange", q.name)}
+		}
+	}
+	m.delay = delay{properties.Delayed(m.message.Headers, length), max(length, m.message.Delay)}
+	if m.mayBeHeld {
+		m.delay.headers = m.delay.headers.With(schedule.HeaderHeld, schedule.Held(m.message.Headers, m.message.TTL))
+	} else if at := schedule.In(m.message.Headers); schedule.Time(at) > m.router.o.Now().Add(m.delay.length).UnixMilli() {
+		m.delay.headers = m.delay.headers.With(schedule.Header, at)
+		m.delay.length = 0
+	}
+	return nil
+}
+
+// apply changes the copy for a queue.
+func (d *delay) apply(to *destination, m *client.Message) {
+	if to.delayed && d.headers != nil {
+		m.Headers = d.headers
+		m.Delay = d.length
+	}
+	if to.holds {
+		m.TTL = 0
+	}
+}

@@ -1,0 +1,5 @@
+package session
+
+import "weida/fuzz/testbed/testseed"
+
+func init() { testseed.FixRapid() }
