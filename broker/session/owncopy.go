@@ -26,7 +26,7 @@ type storedNote struct {
 
 // noteFor returns the note for a message whose frame is f, or nil. payload is nil for a large body.
 func (d *delivery) noteFor(m *queue.Message, f *wire.Deliver, payload []byte) []byte {
-	if !d.session.isForwarded() || m.Codec != 0 && !d.asStored {
+	if !d.session.isForwarded() || (m.Codec != 0 && !d.asStored) {
 		return nil
 	}
 	note := storedNote{Group: d.queue.ID(), Ref: m.Ref, Start: m.HeaderBytes, Digest: f.Digest}

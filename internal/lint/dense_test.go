@@ -8,9 +8,9 @@ import (
 	"testing"
 )
 
-func TestNewFilesHaveNoDenseForms(t *testing.T) { checkNewCode(t, "00580bea", denseForms) }
+func TestNewFilesHaveNoDenseForms(t *testing.T) { checkNewCode(t, denseForms) }
 
-func TestNewFilesAssignOneFieldInALine(t *testing.T) { checkNewCode(t, lastOldCommit, severalFields) }
+func TestNewFilesAssignOneFieldInALine(t *testing.T) { checkNewCode(t, severalFields) }
 
 // denseForms refuses a change of state in the header of an if statement, and && inside || without brackets.
 func denseForms(s *source) (list []finding) {

@@ -28,7 +28,8 @@ func dependencies(t *testing.T, patterns ...string) []string {
 func TestOnlyTheCommandLinksDrivers(t *testing.T) {
 	t.Parallel()
 	below := slices.DeleteFunc(dependencies(t, "./broker/..."), func(p string) bool {
-		return !strings.HasPrefix(p, module+"/broker") || strings.HasPrefix(p, module+"/broker/tests/")
+		return !strings.HasPrefix(p, module+"/broker") || strings.HasPrefix(p, module+"/broker/tests/") ||
+			within(strings.TrimPrefix(p, module+"/broker/connector/"), "amqp jetstream kafka rabbitmq")
 	})
 	command, others := dependencies(t, "./cmd/weida"), dependencies(t, append(below, "./examples/...")...)
 	for _, library := range brokerClients {

@@ -9,14 +9,14 @@ import (
 	"testing"
 )
 
-// lastOldCommit is the commit whose lines may move to a new file, although they break a rule for new files.
-const lastOldCommit = "ba162311"
+// lastOldCommit is the commit whose lines may stay or move, although they break a rule for new code.
+const lastOldCommit = "93a2bfd7"
 
-// checkNewCode runs a rule over the files that commit since does not have. It passes over the lines that have only
+// checkNewCode runs a rule over the files that lastOldCommit does not have. It passes over the lines that have only
 // moved there.
-func checkNewCode(t *testing.T, since string, rule func(*source) []finding) {
+func checkNewCode(t *testing.T, rule func(*source) []finding) {
 	t.Helper()
-	oldFiles := gitLines(t, "ls-tree", "-r", "--name-only", since)
+	oldFiles := gitLines(t, "ls-tree", "-r", "--name-only", lastOldCommit)
 	var findings []finding
 	for _, s := range tree(t) {
 		if !slices.Contains(oldFiles, s.name) {

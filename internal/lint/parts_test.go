@@ -24,7 +24,7 @@ func embeddedParents(sources []*source) (list []finding) {
 	var structs []declared
 	fieldTypes := make(map[[2]string][]string) // by directory and name
 	for _, s := range sources {
-		if s.test() || s.in("fuzz", "bench", "fuzz/testbed") { // they are not the product
+		if s.test() || s.in("fuzz", "bench") { // they are not the product
 			continue
 		}
 		ast.Inspect(s.file, func(n ast.Node) bool {

@@ -85,7 +85,8 @@ func TestPlainQueueGetsATickPerSecond(t *testing.T) {
 		n.publish(0)
 		n.run(10 * time.Millisecond)
 	}
-	if n.run(day); w.ticks() != 3 {
+	n.run(day)
+	if w.ticks() != 3 {
 		t.Errorf("%d Ticks in 2.5 s of publishes and a day of rest, want 3", w.ticks())
 	}
 }

@@ -105,7 +105,8 @@ func (c *Consumer) SetHandsOver(handsOver bool) { c.handsOver = handsOver }
 func (c *Consumer) Attach(credit uint64) error {
 	attach := queue.Command{Kind: queue.Attach, Subscription: c.subscription, Session: c.session, Limit: credit}
 	attach.Identity, attach.Token = c.identity, c.token
-	attach.RaisesLimits, attach.Exclusive = true, c.exclusive
+	attach.RaisesLimits = true
+	attach.Exclusive = c.exclusive
 	attach.ConsumerPriority, attach.Owner = c.priority, c.owner
 	// OmitDeliveryCount marks the queues that behave as RabbitMQ's classic ones.
 	spec := c.q.spec.Load()

@@ -53,7 +53,8 @@ func (t *holders) release(h *holder, p *Producer) {
 	if h.stream == p {
 		h.stream = nil
 	}
-	if h.refs--; h.refs == 0 {
+	h.refs--
+	if h.refs == 0 {
 		delete(t.byID, h.key)
 	}
 }

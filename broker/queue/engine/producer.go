@@ -282,7 +282,9 @@ func (p *Producer) Command(f *wire.Publish) []byte {
 func (p *Producer) describe(c *queue.Command, f *wire.Publish) {
 	c.Kind, c.HeaderBytes, c.Delay, c.TTL = queue.Publish, uint32(len(f.Headers)), notEarly(f.Delay), notEarly(f.TTL)
 	if p.hasID() {
-		c.Kind, c.Slot, c.Epoch = queue.PublishClaimed, p.slot, p.epoch
+		c.Kind = queue.PublishClaimed
+		c.Slot = p.slot
+		c.Epoch = p.epoch
 		c.Seq, c.Low = f.Seq, f.Low
 	}
 	if f.Codec != wire.NoCodec {

@@ -56,7 +56,7 @@ func (r *proposer) noteLogged(version uint32) {
 func (r *proposer) stamped(p *proposal, items []raftstore.Item) []raftstore.Item {
 	ordersDeaths := r.spec.Load().Delivery.KeepsDeadLetters()
 	first := ordersDeaths && !r.ordersDeaths.Load() // a death before that Tick counts as one from before the upgrade
-	if p.need == tickNever || p.need == tickIfDue && !first && !r.time.due(p.began) {
+	if p.need == tickNever || (p.need == tickIfDue && !first && !r.time.due(p.began)) {
 		return items
 	}
 	tick := queue.Command{Kind: queue.Tick, OrdersDeaths: ordersDeaths}

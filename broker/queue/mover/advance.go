@@ -112,7 +112,8 @@ func (m *Mover) publish(ctx context.Context, move *queue.Move) (confirmed uint64
 	now := m.q.Time() // one for all, so that messages with one due time keep their order
 	for i := range list {
 		msg := &list[i]
-		if size += msg.Length; size > BytesMax && i > 0 {
+		size += msg.Length
+		if size > BytesMax && i > 0 {
 			break
 		}
 		headers, payload, err := m.source.openMoved(&msg.Message)

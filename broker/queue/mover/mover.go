@@ -220,7 +220,7 @@ func (m *Mover) recovered() {
 // producerOn describes the producer of a move with a stamp.
 func (m *Mover) producerOn(target *control.Queue, stamp *queue.MoveStamp) Target {
 	id := stamp.Producer(uint64(m.q.ID()))
-	impatient := m.redriving && m.q.Delivery().KeepsDeadLetters() || m.mayPark()
+	impatient := (m.redriving && m.q.Delivery().KeepsDeadLetters()) || m.mayPark()
 	return Target{
 		Name: target.Metadata.Name, UID: target.Metadata.UID, Producer: id, Want: m.want(target),
 		Impatient: impatient,

@@ -47,7 +47,8 @@ func repliesOf(first string, further []string) (list []deadReply) {
 
 // allowReplies is called for a router whose keys name queues. If the fixed key is an address, the stamp records it.
 func (r *deadLetterRouter) allowReplies() {
-	if r.replies = true; !r.fixed {
+	r.replies = true
+	if !r.fixed {
 		return
 	}
 	key := r.defaultKey
@@ -132,7 +133,7 @@ func (m *Mover) admitReplies(ctx context.Context, plan *deadLetterPlan) (admitte
 	}
 	var size uint64
 	for i, msg := range plan.messages {
-		if size >= BytesMax || i > 0 && ctx.Err() != nil {
+		if size >= BytesMax || (i > 0 && ctx.Err() != nil) {
 			break
 		}
 		if !slices.ContainsFunc(plan.requesters[i], isFull) {

@@ -48,7 +48,8 @@ func TestDeadRepliesPassThoseOfAFullRequester(t *testing.T) {
 	replies := w.replyQueue()
 	q.rejectReplies("stalled", "a", "b")
 	q.rejectReplies("reading", "c")
-	if q.run(New(q.Queue, fullPort{q, "stalled"})); !strings.Contains(q.MoveTrouble(), "too many replies wait") {
+	q.run(New(q.Queue, fullPort{q, "stalled"}))
+	if !strings.Contains(q.MoveTrouble(), "too many replies wait") {
 		t.Errorf("the trouble is %q", q.MoveTrouble())
 	}
 	replies.wantPayloads("c")

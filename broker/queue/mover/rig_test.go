@@ -217,7 +217,8 @@ func (q *worldQueue) Ask(_ context.Context, c queue.Command) (queue.Effect, *wir
 	e := q.do(c)
 	if q.w.snapshots {
 		snapshot := q.state.Snapshot()
-		if q.restore(snapshot); !bytes.Equal(q.state.Snapshot(), snapshot) {
+		q.restore(snapshot)
+		if !bytes.Equal(q.state.Snapshot(), snapshot) {
 			q.w.Fatalf("the snapshot after %+v changes when it is restored", c)
 		}
 	}
@@ -311,8 +312,8 @@ func (s *worldStream) send(m Message) *wire.Error {
 	if w.fault() || s.target.down {
 		return errFault
 	}
-	if most := s.target.Spec().Limits.MessageBytes; most != 0 && uint64(m.Length) > most ||
-		w.nodeRefusesLarge && string(payload) == large {
+	if most := s.target.Spec().Limits.MessageBytes; (most != 0 && uint64(m.Length) > most) ||
+		(w.nodeRefusesLarge && string(payload) == large) {
 		return &wire.Error{Code: wire.TooLarge}
 	}
 	c := queue.Command{Kind: queue.PublishClaimed, Slot: s.claim.Slot, Epoch: s.claim.Epoch, Seq: m.Seq, Low: m.Low}

@@ -77,7 +77,8 @@ func (m *Mover) newRouter() *deadLetterRouter {
 	r.stamp.LargeHeaders = true
 	r.stamp.DefaultExchangeIfAMQP = r.policy.DeadLetterExchange == ""
 	if r.policy.DeadLetterExchange == "" {
-		r.fixed, r.stamp.DefaultExchange = true, spec.VirtualHost != ""
+		r.fixed = true
+		r.stamp.DefaultExchange = spec.VirtualHost != ""
 		r.allowReplies()
 		return r
 	}
@@ -261,7 +262,8 @@ func (r *deadLetterRouter) readRoute(m routing.Message) *deadLetterRoute {
 	route := new(deadLetterRoute)
 	r.m.port.Registry(func(s *control.State) {
 		m.Absent = func(uid uint64) bool { return r.m.isOptional(s, uid) }
-		if route.why = r.checkPolicy(s); route.why == nil {
+		route.why = r.checkPolicy(s)
+		if route.why == nil {
 			route.targets, route.why = r.allTargets(s, m)
 			r.markWays(s, m, route.targets)
 			route.unmatched = route.why != nil && r.matchesNothing(s, m)
