@@ -1,5 +1,5 @@
 // Command bench measures weida against simple baselines that run on the same disk, interleaved with it. It refuses
-// in-memory file systems, and any failed call ends the run. docs/internals/benchmarks.md gives the methods.
+// in-memory file systems, and any failed call ends the run. docs/internals/testing.md gives the methods.
 //
 // Each subject has a package in bench/internal, which implements runner.Benchmark. These packages are shared:
 //

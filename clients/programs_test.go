@@ -25,8 +25,8 @@ type language struct {
 }
 
 var languages = []language{
-	{"python", "python3", ".py", "../docs/reference/python-client.md", "python"},
-	{"node", "node", ".mjs", "../docs/reference/javascript-client.md", "js"},
+	{"python", "python3", ".py", "../docs/reference/clients.md", "python"},
+	{"node", "node", ".mjs", "../docs/reference/clients.md", "js"},
 }
 
 // blocks returns the fenced blocks of a kind on the language's page.

@@ -44,7 +44,7 @@ func publishedRepository(t *testing.T) shell {
 // blockWith returns the shell block of the client's reference page that contains text.
 func blockWith(t *testing.T, text string) string {
 	t.Helper()
-	page := read(t, "../docs/reference/go-client.md")
+	page := read(t, "../docs/reference/clients.md")
 	for _, m := range regexp.MustCompile("(?ms)^```sh\n(.*?)^```").FindAllStringSubmatch(page, -1) {
 		if strings.Contains(m[1], text) {
 			return m[1]

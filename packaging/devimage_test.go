@@ -123,7 +123,7 @@ func testDevMounts(t *testing.T, e *engine) {
 
 // testDevManual runs the Compose file of the manual.
 func testDevManual(t *testing.T, e *engine) {
-	_, rest, _ := strings.Cut(readFile(t, "../docs/containers.md"), "```yaml\n")
+	_, rest, _ := strings.Cut(readFile(t, "../docs/reference/deployment.md"), "```yaml\n")
 	file, _, _ := strings.Cut(rest, "```")
 	writeFile(t, filepath.Join(e.dir, "compose.yaml"), file, 0o644)
 	e.run(t, "$COMPOSE --project-name manual up --wait")

@@ -36,6 +36,6 @@
 //   - node*.go: what the routes need of a node.
 //   - metrics*.go and openapi.go: the two generated documents.
 //
-// docs/reference/admin.md documents the API and docs/reference/metrics.md the metrics. Tests compare both with the
+// docs/reference/http.md documents the API and docs/reference/metrics.md the metrics. Tests compare both with the
 // code.
 package admin

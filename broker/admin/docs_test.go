@@ -21,7 +21,7 @@ import (
 
 // apiPage is the page that describes the API, with the code blocks of one language.
 func apiPage(t *testing.T) (text string, blocks func(language string) []string) {
-	raw, err := os.ReadFile("../../docs/reference/admin.md")
+	raw, err := os.ReadFile("../../docs/reference/http.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -52,7 +52,7 @@ func describeAPI(routes []httpapi.Route) []byte {
 		field("openapi", "3.1.0"),
 		field("info", fields{
 			field("title", "weida admin API"),
-			field("description", "Resources, messages, health and metrics. docs/reference/admin.md explains it."),
+			field("description", "Resources, messages, health and metrics. docs/reference/http.md explains it."),
 			field("version", "v1"),
 		}),
 		field("servers", []fields{

@@ -23,7 +23,7 @@ import (
 	"weida/broker/wire"
 )
 
-// fakeAdmin answers as docs/reference/admin.md says, from a map, and badly where a name asks for it:
+// fakeAdmin answers as docs/reference/http.md says, from a map, and badly where a name asks for it:
 //
 //	stuck     the answer does not come in time (504)
 //	cut       the change is made and the connection ends without an answer

@@ -29,9 +29,9 @@ var (
 	// walkThrough lists the pages that a reader follows in order, on one cluster.
 	walkThrough = []string{
 		"docs/getting-started.md", "docs/queues.md", "docs/write-a-program.md", "docs/connectors/files.md",
-		"docs/work-queues.md", "docs/operations/install.md", "docs/operations/access.md",
-		"docs/operations/monitoring.md", "docs/operations/incidents.md", "docs/operations/nodes.md",
-		"docs/operations/backup.md", "docs/operations/storage.md", "docs/operations/recovery.md",
+		"docs/operations/install.md", "docs/operations/access.md", "docs/operations/monitoring.md",
+		"docs/operations/incidents.md", "docs/operations/nodes.md", "docs/operations/backup.md",
+		"docs/operations/recovery.md",
 	}
 
 	// blockStatuses maps the mark after "sh" to the exit statuses that the block may have.
@@ -123,7 +123,7 @@ func TestManualRunsWhatItMentions(t *testing.T) {
 		}
 	}
 	others := []string{
-		"README.md", "SECURITY.md", "docs/guarantees.md", "docs/glossary.md", "docs/operations.md",
+		"README.md", "SECURITY.md", "docs/guarantees.md", "docs/glossary.md",
 		"docs/operations/upgrade.md", "docs/internals/architecture.md", "docs/internals/testing.md",
 	}
 	for _, page := range slices.Concat(walkThrough, others) {

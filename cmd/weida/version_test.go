@@ -32,18 +32,19 @@ func TestVersionFlag(t *testing.T) {
 }
 
 func TestFilesNameThisRelease(t *testing.T) {
-	for file, want := range map[string]string{
-		"docs/operations/upgrade.md":          "| " + release + " | this source |",
-		"docs/reference/deployment.md":        "localhost/weida:" + release + "\n",
-		"docs/reference/javascript-client.md": "weida-" + release + ".tgz",
-		"docs/reference/python-client.md":     "weida-" + release + "-py3",
-		"packaging/compose.yaml":              "image: localhost/weida:" + release + "\n",
-		"packaging/kubernetes/admin.yaml":     "image: localhost/weida:" + release + " ",
-		"packaging/kubernetes/weida.yaml":     "image: localhost/weida:" + release + " ",
-		"clients/python/pyproject.toml":       `version = "` + release + `"`,
-		"clients/js/package.json":             `"version": "` + release + `"`,
-		"package.json":                        `"version": "` + release + `"`,
+	for _, place := range [][2]string{
+		{"docs/operations/upgrade.md", "| " + release + " | this source |"},
+		{"docs/reference/deployment.md", "localhost/weida:" + release + "\n"},
+		{"docs/reference/clients.md", "weida-" + release + ".tgz"},
+		{"docs/reference/clients.md", "weida-" + release + "-py3"},
+		{"packaging/compose.yaml", "image: localhost/weida:" + release + "\n"},
+		{"packaging/kubernetes/admin.yaml", "image: localhost/weida:" + release + " "},
+		{"packaging/kubernetes/weida.yaml", "image: localhost/weida:" + release + " "},
+		{"clients/python/pyproject.toml", `version = "` + release + `"`},
+		{"clients/js/package.json", `"version": "` + release + `"`},
+		{"package.json", `"version": "` + release + `"`},
 	} {
+		file, want := place[0], place[1]
 		if !strings.Contains(readPage(t, file), want) {
 			t.Errorf("%s lacks %q", file, want)
 		}

@@ -1,7 +1,7 @@
 openapi: 3.1.0
 info:
   title: weida admin API
-  description: Resources, messages, health and metrics. docs/reference/admin.md explains it.
+  description: Resources, messages, health and metrics. docs/reference/http.md explains it.
   version: v1
 servers:
 - url: http://localhost:7444

@@ -25,7 +25,7 @@ const (
 	floodBudget      = 256 << 20 // the node's memory
 	floodQuota       = 1 << 20
 	floodBody        = 10_000
-	debtMax          = 32 << 20 // as docs/operations/client-limits.md has it
+	debtMax          = 32 << 20 // as docs/operations/quotas.md has it
 )
 
 // A client publishes without confirms and without end, into a full quota.

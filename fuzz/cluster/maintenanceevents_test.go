@@ -18,7 +18,7 @@ import (
 	"weida/fuzz/testbed"
 )
 
-// event is something that an operator does, by the commands of docs/operations.md.
+// event is something that an operator does, by the commands of docs/operations/install.md.
 type event struct {
 	name string
 	do   func(*maintenance)

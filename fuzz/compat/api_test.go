@@ -20,7 +20,7 @@ import (
 
 const apiFile = "api.txt"
 
-// userPackages are the packages for users of docs/reference/go-client.md.
+// userPackages are the packages for users of docs/reference/clients.md.
 var userPackages = []string{
 	"weida/broker", "weida/broker/brokertest", "weida/broker/client", "weida/broker/connector/driver",
 	"weida/wal/simplelog",

@@ -14,5 +14,5 @@
 //
 // After a failure the exit status is 1, and crash-artefacts-SEED keeps the history, the schedule, the nodes' output and
 // their data directories. Power cuts, full disks and partitions need root. With --target the command injects no faults
-// and loads an existing cluster. See docs/internals/crash-test.md.
+// and loads an existing cluster. See docs/internals/testing.md.
 package main

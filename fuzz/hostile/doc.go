@@ -19,5 +19,5 @@
 // goroutines, files or connections, or a p99 more than doubled. Latency is not checked if the p99 of `calm` rises by
 // more than half. The long tier runs every attack briefly and checks everything except latency.
 //
-// The fix for a successful attack gets a directed test in broker/tests. See docs/reference/client-isolation.md.
+// The fix for a successful attack gets a directed test in broker/tests. See docs/operations/quotas.md.
 package main

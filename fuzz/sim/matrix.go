@@ -15,7 +15,7 @@ type faultKind struct {
 	how  string
 }
 
-// matrix lists the faults of docs/internals/faults.md that the simulator injects. That page repeats this table.
+// matrix lists the faults of docs/internals/testing.md that the simulator injects. That page repeats this table.
 var matrix = []faultKind{
 	{"kill -9", []int{1}, "`kill` ends the process. Everything that it wrote is kept."},
 	{"death in a call", []int{1}, "`dieInCall` ends the process before, during or after a write to the disk."},

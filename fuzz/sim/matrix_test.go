@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-const faultsPage = "../../docs/internals/faults.md"
+const faultsPage = "../../docs/internals/testing.md"
 
 var updatePage = flag.Bool("update", false, "write the generated part of the page of faults")
 

@@ -9,7 +9,7 @@
 // All other logs are set aside. The package rewrites only the control log; the nodes take their queues' logs over when
 // they start (control.Recovering).
 //
-// docs/reference/quorum-recovery.md describes the result.
+// docs/operations/recovery.md describes the result.
 package recovery
 
 import (

@@ -1,4 +1,4 @@
-// Package rabbitapi serves RabbitMQ's management API. docs/reference/rabbitmq-api.md describes it.
+// Package rabbitapi serves RabbitMQ's management API. docs/rabbitmq-definitions.md describes it.
 //
 // It reads queues and exchanges from the node's registry, and asks the leaders for their counts. For everything else it
 // calls the admin API on behalf of the caller, which checks permissions and writes the audit log.

@@ -25,7 +25,7 @@ storage:
   className: ""
 
 # Confirms the small messages of many queues with one write, to a file of 64 MiB on each volume. It helps if many queues
-# are busy on volumes that limit requests; see docs/operations/sizing.md. A change replaces the pods.
+# are busy on volumes that limit requests; see docs/operations/install.md. A change replaces the pods.
 redo: false
 
 # With 11, the cluster stays at the cluster version of the previous release, so that `helm rollback` can return to it.

@@ -1,5 +1,5 @@
 // Package accounts translates the virtual hosts, users, permissions and limits of RabbitMQ's management API.
-// docs/reference/rabbitmq-api-access.md describes the rules.
+// docs/rabbitmq-definitions.md describes the rules.
 //
 // A user is a Client, whose spec also holds the tags and permissions as they were written. One entry of the control log
 // changes both, and only if the client is as it was read. A virtual host is a Definition, and its limit a Quota.

@@ -1,5 +1,5 @@
 // Package archive reads and writes backup files, which hold a cluster's resources and messages.
-// docs/reference/backup-format.md specifies the format.
+// docs/operations/backup.md specifies the format.
 //
 // A file is a preamble and a series of records. Each record ends in the CRC-32C of the preamble and of all records so
 // far, so a record cannot be changed, dropped or moved unnoticed. Bodies are read and written in pieces.

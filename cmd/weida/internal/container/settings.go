@@ -1,5 +1,5 @@
 // Package container runs the node of the image for development and tests. The node takes the place of RabbitMQ's
-// image, so it reads that image's variables and files. docs/containers.md describes them.
+// image, so it reads that image's variables and files. docs/reference/deployment.md describes them.
 package container
 
 import (
