@@ -57,7 +57,7 @@ func sections(t *testing.T) map[string]string {
 }
 
 // notCommands are the sections that are about no command.
-var notCommands = []string{"", "Shared flags", "Exit status", "Errors", "Files of dev"}
+var notCommands = []string{"", "Shared flags", "Exit status", "Errors", "Files of dev", "Doctor checks"}
 
 // TestCLIPage: the page has a section for every command, which begins with its usage, and no others.
 func TestCLIPage(t *testing.T) {

@@ -48,7 +48,7 @@ const addedAddress = "127.0.0.1:7453"
 //   - `sh background` starts a process that keeps running.
 //   - Any other `sh` block must end with a status from blockStatuses.
 //   - `text` must match the output of the previous block, ignoring numbers.
-//   - `yaml NAME` and `go NAME` are written to the file NAME.
+//   - `yaml NAME` and `go NAME` are written to the file NAME. A `yaml` block without a name is only shown.
 func TestManual(t *testing.T) {
 	tier.System(t)
 	t.Parallel()
@@ -179,6 +179,7 @@ func (m *manualRun) block(page, kind, mark, text string) {
 			t.Errorf("%s shows %q, the command prints %q", page, text, m.output)
 		}
 	case kind == "python" || kind == "js": // the tests of package clients run these
+	case kind == "yaml" && mark == "": // no command reads it
 	case kind == "yaml" || kind == "go":
 		must(t, os.WriteFile(filepath.Join(m.dir, mark), []byte(text), 0o600))
 	case kind == "sh" && mark == "background" && strings.HasPrefix(script, "weida ui"):
