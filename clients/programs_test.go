@@ -21,21 +21,23 @@ import (
 
 type language struct {
 	name, program, suffix string // name is that of its folder in examples
-	page, fence           string
+	heading, fence        string
 }
 
 var languages = []language{
-	{"python", "python3", ".py", "../docs/reference/clients.md", "python"},
-	{"node", "node", ".mjs", "../docs/reference/clients.md", "js"},
+	{"python", "python3", ".py", "Python client", "python"},
+	{"node", "node", ".mjs", "JavaScript client", "js"},
 }
 
-// blocks returns the fenced blocks of a kind on the language's page.
+// blocks returns the fenced blocks of a kind in the language's section of the reference.
 func (l language) blocks(t *testing.T, kind string) (list []string) {
-	for _, m := range regexp.MustCompile("(?ms)^```"+kind+"\n(.*?)^```").FindAllStringSubmatch(read(t, l.page), -1) {
+	_, section, _ := strings.Cut(read(t, "../docs/reference/clients.md"), "\n## "+l.heading+"\n")
+	section, _, _ = strings.Cut(section, "\n## ")
+	for _, m := range regexp.MustCompile("(?ms)^```"+kind+"\n(.*?)^```").FindAllStringSubmatch(section, -1) {
 		list = append(list, m[1])
 	}
 	if len(list) < 2 {
-		t.Fatalf("%s has %d blocks of %s", l.page, len(list), kind)
+		t.Fatalf("the section %q has %d blocks of %s", l.heading, len(list), kind)
 	}
 	return list
 }

@@ -49,7 +49,7 @@ func TestAMQPWithoutControlQuorum(t *testing.T) {
 
 func TestAMQPManual(t *testing.T) {
 	tier.Long(t)
-	manualManifests(t, useAMQP(t), "amqp.md", "payments", "receipts")
+	manualManifests(t, useAMQP(t), "AMQP 1.0 connector", "payments", "receipts")
 }
 
 // It is not parallel, because it measures rates.

@@ -95,7 +95,7 @@ func TestApacheKafkaManual(t *testing.T) {
 			t.Error(err)
 		}
 	})
-	manualManifests(t, k, "kafka.md", "orders", "invoices")
+	manualManifests(t, k, "Kafka connector", "orders", "invoices")
 }
 
 func TestApacheKafkaSourceNamesCompaction(t *testing.T) {

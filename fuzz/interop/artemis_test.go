@@ -36,7 +36,7 @@ func TestArtemisWithoutControlQuorum(t *testing.T) {
 
 func TestArtemisManual(t *testing.T) {
 	tier.Long(t)
-	manualManifests(t, useArtemis(t), "artemis.md", "payments", "receipts")
+	manualManifests(t, useArtemis(t), "Apache Artemis", "payments", "receipts")
 }
 
 // It is not parallel, because it measures rates.

@@ -60,7 +60,7 @@ func TestJetStreamWithoutControlQuorum(t *testing.T) {
 func TestJetStreamManual(t *testing.T) {
 	tier.System(t)
 	t.Parallel()
-	manualManifests(t, newJetStream(t), "jetstream.md", "orders", "shipments")
+	manualManifests(t, newJetStream(t), "JetStream connector", "orders", "shipments")
 }
 
 func TestJetStreamRoundTripAndRate(t *testing.T) {

@@ -63,7 +63,7 @@ func TestKafkaWithoutControlQuorum(t *testing.T) {
 func TestKafkaManual(t *testing.T) {
 	tier.System(t)
 	t.Parallel()
-	manualManifests(t, newKafka(t), "kafka.md", "orders", "invoices")
+	manualManifests(t, newKafka(t), "Kafka connector", "orders", "invoices")
 }
 
 func TestKafkaSinkNamesUncleanElection(t *testing.T) {

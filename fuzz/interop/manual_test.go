@@ -29,16 +29,16 @@ type manifest struct {
 	text     string
 }
 
-// manualManifests applies the first source and the first sink of a page in docs/connectors with `weida apply`,
-// and passes messages through both. It creates their queues, and the destinations from and to, which the manifests must
-// name. It changes only the address and the user, and leaves out the files for TLS.
-func manualManifests(t *testing.T, sys system, page, from, to string) {
+// manualManifests applies the first source and the first sink under a heading of docs/connectors/brokers.md with
+// `weida apply`, and passes messages through both. It creates their queues, and the destinations from and to, which the
+// manifests must name. It changes only the address and the user, and leaves out the files for TLS.
+func manualManifests(t *testing.T, sys system, heading, from, to string) {
 	r := newRig(t, 3)
 	const n = 10
 	created := make(map[string]bool)
 	// A sink may read the source's queue, and a source the sink's destination, so one runs at a time.
 	for _, d := range []direction{sink, source} {
-		m := firstManifest(t, page, d)
+		m := firstManifest(t, heading, d)
 		f := &flow{rig: r, sys: sys, direction: d, name: m.Metadata.Name, remote: to, spec: m.Spec}
 		if d == source {
 			f.remote = from
@@ -67,23 +67,25 @@ func manualManifests(t *testing.T, sys system, page, from, to string) {
 	}
 }
 
-func firstManifest(t *testing.T, page string, d direction) manifest {
+func firstManifest(t *testing.T, heading string, d direction) manifest {
 	t.Helper()
-	content, err := os.ReadFile("../../docs/connectors/" + page)
+	content, err := os.ReadFile("../../docs/connectors/brokers.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, block := range yamlBlock.FindAllStringSubmatch(string(content), -1) {
+	_, section, _ := strings.Cut(string(content), "\n## "+heading+"\n")
+	section, _, _ = strings.Cut(section, "\n## ")
+	for _, block := range yamlBlock.FindAllStringSubmatch(section, -1) {
 		for text := range strings.SplitSeq(block[1], "---\n") {
 			m := manifest{text: text}
 			if err := yaml.Unmarshal([]byte(text), &m); err != nil {
-				t.Fatalf("%s: %v", page, err)
+				t.Fatalf("%s: %v", heading, err)
 			}
 			if m.Kind == "Connector" && m.Spec.Direction == string(d) {
 				return m
 			}
 		}
 	}
-	t.Fatalf("%s has no manifest of a %s", page, d)
+	t.Fatalf("%s has no manifest of a %s", heading, d)
 	return manifest{}
 }

@@ -179,7 +179,7 @@ func TestRabbitMQWithoutControlQuorum(t *testing.T) {
 
 func TestRabbitMQManual(t *testing.T) {
 	tier.Long(t)
-	manualManifests(t, useRabbitQueues(t, "quorum"), "rabbitmq.md", "incoming", "outgoing")
+	manualManifests(t, useRabbitQueues(t, "quorum"), "RabbitMQ connector", "incoming", "outgoing")
 }
 
 func TestRabbitMQRoundTripAndRate(t *testing.T) {
