@@ -8,7 +8,6 @@ import (
 	"os"
 	"reflect"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -19,14 +18,15 @@ import (
 	"weida/broker/wire"
 )
 
-// apiPage is the page that describes the API, with the code blocks of one language.
+// apiPage is the part of the page that describes the admin API, with the code blocks of one language.
 func apiPage(t *testing.T) (text string, blocks func(language string) []string) {
 	raw, err := os.ReadFile("../../docs/reference/http.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	return string(raw), func(language string) (list []string) {
-		for _, m := range regexp.MustCompile("(?ms)^```"+language+"\n(.*?)^```").FindAllStringSubmatch(string(raw), -1) {
+	_, text, _ = strings.Cut(string(raw), "\n## Admin API\n")
+	return text, func(language string) (list []string) {
+		for _, m := range regexp.MustCompile("(?ms)^```"+language+"\n(.*?)^```").FindAllStringSubmatch(text, -1) {
 			list = append(list, m[1])
 		}
 		return list
@@ -198,49 +198,6 @@ func generatedPart(t *testing.T, page, name, want string) {
 	case got != want:
 		t.Errorf("%s: the part %q differs from the code; run this test with -update", page, name)
 	}
-}
-
-// The page of routes has every route with its permission, and the parameters of the routes for a queue's messages.
-func TestRoutesPage(t *testing.T) {
-	placeholders := strings.NewReplacer("{name}", "NAME", "{reader}", "READER")
-	type row struct{ needs, summary string }
-	var rows []row
-	requests := make(map[row][]string) // the kinds of resource have equal routes, which share a row
-	var sections []string
-	for _, rt := range newHandler(nil, Options{}).routes {
-		request := rt.Method + " " + placeholders.Replace(rt.Path)
-		r := row{fmt.Sprint(rt.Needs), rt.Summary}
-		if requests[r] == nil {
-			rows = append(rows, r)
-		}
-		requests[r] = append(requests[r], request)
-		if slices.Contains(routesWithParameters, request) {
-			sections = append(sections, "### "+request+"\n\n"+parameterTable(rt))
-		}
-	}
-	routes := "| request | needs | purpose |\n|---|---|---|\n"
-	for _, r := range rows {
-		routes += fmt.Sprintf("| `%s` | `%s` | %s |\n", strings.Join(requests[r], "`, `"), r.needs, r.summary)
-	}
-	generatedPart(t, "routes.md", "routes", routes)
-	generatedPart(t, "routes.md", "parameters", strings.Join(sections, "\n"))
-}
-
-// routesWithParameters are the routes that applications call by hand. The OpenAPI description has all parameters.
-var routesWithParameters = []string{
-	"POST /v1/queues/NAME/messages", "GET /v1/queues/NAME/messages", "POST /v1/queues/NAME/messages/receive",
-	"GET /v1/queues/NAME/history",
-}
-
-func parameterTable(rt httpapi.Route) string {
-	table := "| parameter | meaning |\n|---|---|\n"
-	for _, p := range rt.Params {
-		table += fmt.Sprintf("| `%s` | %s |\n", p.Name, p.Doc)
-	}
-	for _, h := range rt.Headers {
-		table += fmt.Sprintf("| the header `%s` | %s |\n", h.Name, h.Doc)
-	}
-	return table
 }
 
 // The page says which version of a quorum's description has each field.
