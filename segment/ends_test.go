@@ -2,7 +2,7 @@ package segment
 
 import "testing"
 
-// endCases is the decision table of STORE.md section 9, row by row.
+// endCases has each kind of tail, with the verdict that the steps of STORE.md section 9 give it.
 var endCases = []struct {
 	name  string
 	scene func(l *lab) (Verdict, Position, int)

@@ -16,7 +16,7 @@ import (
 	"testing"
 )
 
-var updateExample = flag.Bool("update-example", false, "rewrite the worked example of STORE.md")
+var updateExample = flag.Bool("update-example", false, "rewrite testdata/example.txt")
 
 const storeDoc = "../STORE.md"
 
@@ -231,26 +231,6 @@ func TestStoreLimits(t *testing.T) {
 	}
 }
 
-// TestStoreDecisions: every row of the decision table names a case that is run.
-func TestStoreDecisions(t *testing.T) {
-	run := make(map[string]bool)
-	for _, c := range ruleCases {
-		run[c.name] = true
-	}
-	for _, c := range endCases {
-		run[c.name] = true
-	}
-	rows := docTables(t)["decisions"]
-	if len(rows) < 20 {
-		t.Fatalf("%d rows", len(rows))
-	}
-	for _, row := range rows {
-		if name := strings.Trim(row[len(row)-1], "`"); !run[name] {
-			t.Errorf("no case is named %q", name)
-		}
-	}
-}
-
 // The crash points marked in the operations match the rows of the crash point table.
 func TestStoreCrashPoints(t *testing.T) {
 	doc := readStoreDoc(t)
@@ -390,7 +370,7 @@ func intConstants(t *testing.T, dir string) map[string]int {
 	return consts
 }
 
-// exampleSegment is the worked example of section 13.
+// exampleSegment is the segment of testdata/example.txt.
 func exampleSegment() (File, []byte) {
 	f := File{Group: 7, Segment: 1, Salt: 0x1122334455667788}
 	b := EncodeHeader(f, Header{Base: 1, Manifest: 1})
@@ -466,16 +446,15 @@ func dumpExample(t *testing.T, tables map[string][][]string) string {
 
 // TestStoreExample: the hex dump of the document is what the code writes, and the code reads it.
 func TestStoreExample(t *testing.T) {
-	doc := readStoreDoc(t)
-	const begin, end = "<!-- example -->\n```hex\n", "```"
-	before, rest, ok := strings.Cut(doc, begin)
-	got, after, ok2 := strings.Cut(rest, end)
-	if !ok || !ok2 {
-		t.Fatal("no example in the document")
+	const file = "testdata/example.txt"
+	text, err := os.ReadFile(file)
+	if err != nil {
+		t.Fatal(err)
 	}
+	comment, got, _ := strings.Cut(string(text), "\n\n")
 	want := dumpExample(t, docTables(t))
 	if *updateExample {
-		if err := os.WriteFile(storeDoc, []byte(before+begin+want+end+after), 0o644); err != nil {
+		if err := os.WriteFile(file, []byte(comment+"\n\n"+want), 0o644); err != nil {
 			t.Fatal(err)
 		}
 		got = want
