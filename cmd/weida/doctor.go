@@ -21,6 +21,7 @@ import (
 	"weida/cmd/weida/doctor"
 	"weida/cmd/weida/internal/exit"
 	"weida/cmd/weida/internal/nodefile"
+	"weida/cmd/weida/internal/server"
 	"weida/cmd/weida/internal/terminal"
 	"weida/internal/host/certs"
 )
@@ -107,7 +108,7 @@ func (f doctorFlags) target(cmd *cobra.Command) (t doctor.Target, file *nodefile
 	t.Config, t.Name, t.Key = *f.config, file.Name, file.KeyFile(*f.config)
 	t.Listen, t.Admin, t.MessageMax, t.Number = file.Listen, file.Admin, file.MessageMax, file.Number
 	t.API, t.Monitor, t.WatermarkDir = file.API, file.Monitor, watermarkTarget(file, *f.config)
-	https := file.HTTPSListener(*f.config)
+	https := server.HTTPSListener(file, *f.config)
 	t.Kafka, t.HTTPS, t.Redo = file.Kafka.Listen, https.Listen, file.Redo
 	if file.AMQP != nil {
 		t.AMQP = file.AMQP.Listen
@@ -121,7 +122,7 @@ func (f doctorFlags) target(cmd *cobra.Command) (t doctor.Target, file *nodefile
 
 // watermarkTarget returns the directory that a node with this file would use, or "" for none.
 func watermarkTarget(file *nodefile.File, config string) string {
-	dir := cmp.Or(file.WatermarkPath(config), broker.WatermarkDirDefault)
+	dir := cmp.Or(server.WatermarkPath(file, config), broker.WatermarkDirDefault)
 	if dir == broker.WatermarkDirOff {
 		return ""
 	}

@@ -18,7 +18,7 @@ import (
 	"weida/broker/api/status"
 	"weida/broker/api/wording"
 	"weida/cmd/weida/internal/exit"
-	"weida/cmd/weida/internal/maintenance"
+	"weida/cmd/weida/internal/server"
 	"weida/cmd/weida/internal/terminal"
 )
 
@@ -180,7 +180,7 @@ func recoverDirectories(ctx context.Context, o *recoverFlags) (err error) {
 	}
 	var r broker.Recovery
 	defer func() { err = errors.Join(err, r.Close()) }()
-	if err := maintenance.AddSurvivors(&r, o.configs, o.surveys, !o.dry && o.save == ""); err != nil {
+	if err := server.AddSurvivors(&r, o.configs, o.surveys, !o.dry && o.save == ""); err != nil {
 		return fmt.Errorf("%w; nothing was changed", err)
 	}
 	if o.save != "" {

@@ -29,6 +29,7 @@ import (
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/nodefile"
 	"weida/cmd/weida/internal/remote"
+	"weida/cmd/weida/internal/server"
 	"weida/cmd/weida/internal/setup"
 	"weida/fuzz/testbed/inprocess"
 	"weida/fuzz/testbed/virtual"
@@ -84,7 +85,7 @@ func (s *site) use(written setup.Cluster, err error) {
 func (s *site) configOf(path string) broker.Config {
 	var f nodefile.File
 	s.Check(nodefile.Read(path, &f))
-	c, err := f.Config(path)
+	c, err := server.Config(&f, path)
 	s.Check(err)
 	c.Wait, c.RabbitMQAPI = s.Ctx, true
 	c.AllowVolatileData = true // the temporary directory may be in memory

@@ -15,6 +15,7 @@ import (
 	"weida/cmd/weida/internal/backup"
 	"weida/cmd/weida/internal/nodefile"
 	"weida/cmd/weida/internal/remote"
+	"weida/cmd/weida/internal/server"
 	"weida/cmd/weida/internal/setup"
 	"weida/fuzz/testbed/inprocess"
 	"weida/fuzz/testbed/tier"
@@ -29,7 +30,7 @@ func startNode(t *testing.T, size int) remote.Cluster {
 	must(t, err)
 	var file nodefile.File
 	must(t, nodefile.Read(written.Nodes[0].Config, &file))
-	config, err := file.Config(written.Nodes[0].Config)
+	config, err := server.Config(&file, written.Nodes[0].Config)
 	must(t, err)
 	c.Configs = []broker.Config{config}
 	c.StartAll()

@@ -143,7 +143,7 @@ func (r *Release) checkConfig() error {
 		return err
 	}
 	file.Data = r.paths.Data
-	if _, err := file.Config(filepath.Join(r.paths.Node, nodeFile)); err != nil {
+	if _, err := file.Validate(filepath.Join(r.paths.Node, nodeFile)); err != nil {
 		return fmt.Errorf("the value config: %w", err)
 	}
 	return nil

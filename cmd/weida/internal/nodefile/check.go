@@ -17,7 +17,7 @@ import (
 
 // Check refuses a node file whose keys are invalid or contradict each other.
 func (n *File) Check() error {
-	_, err := n.trust()
+	_, err := n.TrustedKeys()
 	if err := cmp.Or(err, n.checkSeeds(), n.checkJoin(), n.checkHTTPS()); err != nil {
 		return err
 	}
@@ -87,7 +87,7 @@ func (n *File) checkJoin() error {
 // CheckConnectorDir refuses a connector directory in the data directory. The store would move it aside at each start,
 // with the credentials and with the messages that sinks have written.
 func (n *File) CheckConnectorDir(config, data string) error {
-	dir := n.connectors(config)
+	dir := n.ConnectorDir(config)
 	if dir == "" {
 		return nil
 	}

@@ -1,4 +1,4 @@
-// Package nodefile reads, checks and writes node files, and converts them to a node's settings.
+// Package nodefile reads, checks and writes node files. It does not link the broker.
 package nodefile
 
 import (

@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"net"
 	"strconv"
-
-	"weida/broker"
 )
 
 // checkHTTPS refuses an https port without a certificate, and settings that would have no effect.
@@ -43,17 +41,3 @@ func (n *File) checkHTTPS() error {
 
 // ServesRabbitMQAPI reports whether the file turns RabbitMQ's management API on.
 func (n *File) ServesRabbitMQAPI() bool { return n.RabbitMQAPI != nil && *n.RabbitMQAPI }
-
-// HTTPSListener returns the settings of the https port of the node file at config.
-func (n *File) HTTPSListener(config string) broker.HTTPSListener {
-	l := broker.HTTPSListener{Listen: n.HTTPS}
-	if a, err := ParseAddress(n.HTTPSAdvertise); err == nil {
-		l.Advertise = a.String()
-	}
-	if c := n.Certificate; c != nil {
-		l.Chain, l.Key = Beside(config, c.Chain), Beside(config, c.Key)
-	} else if n.Issuer != "" {
-		l.Issuer = Beside(config, n.Issuer)
-	}
-	return l
-}

@@ -3,8 +3,6 @@ package nodefile
 import (
 	"strings"
 	"testing"
-
-	"weida/broker"
 )
 
 func TestHTTPSKeys(t *testing.T) {
@@ -27,10 +25,5 @@ func TestHTTPSKeys(t *testing.T) {
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v, want %q", text, err, want)
 		}
-	}
-	f := File{HTTPS: ":8443", Issuer: "i", Certificate: &Certificate{"c", "/k"}, HTTPSAdvertise: "MQ.test:443"}
-	want := broker.HTTPSListener{Listen: ":8443", Advertise: "mq.test:443", Chain: "n1/c", Key: "/k"}
-	if got := f.HTTPSListener("n1/node.yaml"); got != want {
-		t.Errorf("got %+v", got)
 	}
 }

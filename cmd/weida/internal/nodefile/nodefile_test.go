@@ -7,9 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
-	"weida/broker"
 	"weida/internal/text/input/document"
 )
 
@@ -36,20 +34,6 @@ func TestNodeFileKeys(t *testing.T) {
 	}
 }
 
-func TestAMQPStopWait(t *testing.T) {
-	for text, want := range map[string]time.Duration{
-		"amqp: {}": 0, "amqp: {stopWait: 2s}": 2 * time.Second, "amqp: {stopWait: 0s}": time.Nanosecond,
-	} {
-		var f File
-		if err := Decode("node.yaml", []byte(text), &f); err != nil {
-			t.Fatal(err)
-		}
-		if got := f.AMQP.listener().StopWait; got != want {
-			t.Errorf("%q gives %v, want %v", text, got, want)
-		}
-	}
-}
-
 func TestNodeFileContradictions(t *testing.T) {
 	seeds := "seeds: [{name: n1, address: 'a:1', fingerprint: 'sha256:" + strings.Repeat("0", 64) + "'}]\n"
 	for text, want := range map[string]string{
@@ -67,22 +51,7 @@ func TestNodeFileContradictions(t *testing.T) {
 			t.Errorf("%q: %v, want %q", text, err, want)
 		}
 	}
-	moved := File{Name: "n1", Advertise: "b:2", Seeds: []Seed{{Name: "n1", Address: "a:1"}}}
-	if got := moved.cluster()[0].Address; got != moved.Advertise {
-		t.Errorf("a seed with advertise has the address %s", got)
-	}
-}
 
-func TestConsensusSettings(t *testing.T) {
-	var f File
-	text := "name: n1\nconsensus:\n  election: 3s\n  heartbeat: 300ms\n  streams: 64\n"
-	if err := Decode("node.yaml", []byte(text), &f); err != nil {
-		t.Fatal(err)
-	}
-	want := broker.Consensus{Election: 3 * time.Second, Heartbeat: 300 * time.Millisecond, Streams: 64}
-	if got := f.Consensus.numbers(); got != want {
-		t.Errorf("%+v, want %+v", got, want)
-	}
 }
 
 func TestTransferRate(t *testing.T) {

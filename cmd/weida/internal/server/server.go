@@ -1,4 +1,5 @@
-// Package server runs a node as a process: its log, pid file, memory limit and service manager.
+// Package server runs a node as a process: its settings, log, pid file, memory limit and service manager. It also
+// opens stopped nodes for a recovery.
 package server
 
 import (
@@ -55,7 +56,7 @@ func RunWithSetUp(ctx context.Context, config string, version status.Version, se
 func RunFile(ctx context.Context, config string, f *nodefile.File, version status.Version, setUp <-chan struct{},
 	ready func(*broker.Node, *nodefile.File) error,
 ) (err error) {
-	c, err := f.Config(config)
+	c, err := Config(f, config)
 	if err != nil {
 		return fmt.Errorf("%s: %w; nothing was started", config, err)
 	}

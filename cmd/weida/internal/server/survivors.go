@@ -1,11 +1,10 @@
-package maintenance
+package server
 
 import (
 	"fmt"
 
 	"weida/broker"
 	"weida/cmd/weida/internal/nodefile"
-	"weida/cmd/weida/internal/server"
 	"weida/internal/text/input"
 )
 
@@ -30,7 +29,7 @@ func AddSurvivors(r *broker.Recovery, configs, surveys []string, write bool) err
 		if err := nodefile.Read(config, &f); err != nil {
 			return err
 		}
-		c, err := f.SurvivorConfig(config)
+		c, err := survivorConfig(&f, config)
 		if err != nil {
 			return fmt.Errorf("%s: %w", config, err)
 		}
@@ -43,7 +42,7 @@ func AddSurvivors(r *broker.Recovery, configs, surveys []string, write bool) err
 			}
 		}
 		if err := r.AddDirectory(c); err != nil {
-			return fmt.Errorf("%s: %w", configs[i], server.HeldBy(c.Dir, err))
+			return fmt.Errorf("%s: %w", configs[i], HeldBy(c.Dir, err))
 		}
 	}
 	return nil

@@ -1,6 +1,6 @@
 //go:build unix
 
-package maintenance
+package server
 
 import (
 	"errors"
