@@ -53,11 +53,14 @@ func AdminRole(c *broker.Config) {
 	}
 }
 
-// Start starts a cluster of n seeds. It does not wait for an election.
+// Start starts a cluster of n seeds, and waits until each knows the cluster version.
 func Start(t testing.TB, n int, options ...Option) *Cluster {
 	t.Helper()
 	c := New(t, n, options...)
 	c.StartAll()
+	for _, node := range c.Nodes { // one that stops before that cannot serve alone afterwards
+		c.Until("the cluster is founded", func() bool { return node.Registry().ClusterVersion >= control.MinClusterVersion })
+	}
 	return c
 }
 
