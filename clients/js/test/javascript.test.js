@@ -88,7 +88,7 @@ test("jobs begin while other code keeps blocking the event loop", async () => {
     if (path.endsWith("/receive")) return { messages: ["a", "b"].map((receipt) => ({ receipt, body: receipt })) };
     return { results: JSON.parse(body).settlements.map(() => ({ outcome: "ok" })) };
   };
-  const cluster = { send, pick() {}, supportsKeys() {}, describe: () => ({}) };
+  const cluster = { send, pick() {}, learnMembers() {}, describe: () => ({}) };
   const handle = (job) => seen.push(job.text()) === 2 && stop.abort();
   await new Worker(cluster, console, QUEUE, handle, { batch: 2 }).run(stop.signal);
   assert.deepEqual(seen, ["a", "b"]);
@@ -100,7 +100,7 @@ test("a settle leaves time for a retry within the lease", async () => {
     if (path.endsWith("/receive")) return { messages: [{ receipt: "receipt", body: "" }] };
     throw new Failure("slow", { temporary: timeouts.push(timeoutMs) < 4 });
   };
-  const cluster = { send, pick() {}, supportsKeys() {}, describe: () => ({}) };
+  const cluster = { send, pick() {}, learnMembers() {}, describe: () => ({}) };
   const worker = new Worker(cluster, console, QUEUE, () => stop.abort(), { ackTimeoutMs: 6000 });
   await assert.rejects(worker.run(stop.signal), /slow/);
   assert.deepEqual(timeouts, [1500, 3000, 5000, 5000]);
