@@ -199,8 +199,9 @@ const flushIntervalMax = time.Minute
 type alone struct{}
 
 func (alone) Node(raftstore.NodeID) (session.NodeAddress, bool) { return session.NodeAddress{}, false }
-func (alone) Queue(string) (session.NodeAddress, bool)          { return session.NodeAddress{}, false }
-func (alone) Member(endpoint.Fingerprint) bool                  { return false }
+
+func (alone) Queue(string) (session.NodeAddress, bool) { return session.NodeAddress{}, false }
+func (alone) Member(endpoint.Fingerprint) bool         { return false }
 
 // Consensus holds the settings of replicated groups. They apply to all groups of a node, and must be the same on every
 // node of a cluster. Zero values take the defaults.

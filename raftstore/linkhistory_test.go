@@ -13,8 +13,8 @@ import (
 
 // TestLinkHistory runs histories of a mostly idle group whose links go down and come up at any step. An isolated
 // leader keeps taking proposals, the others elect a successor and quiesce, and the link returns at a random tick. A
-// link carries frames before either host is told of it, as in broker/endpoint/peer. Body sizes lie around the thresholds. The
-// checks are those of TestReplicaHistory.
+// link carries frames before either host is told of it, as in broker/endpoint/peer. Body sizes lie around the
+// thresholds. The checks are those of TestReplicaHistory.
 //
 // The seeds are fixed. WEIDA_TIER=long runs more of them, WEIDA_RUNS runs new ones, and WEIDA_SEED replays one.
 func TestLinkHistory(t *testing.T) {

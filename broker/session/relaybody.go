@@ -16,10 +16,6 @@ import (
 // bodyRelay writes what the other side of a relay gets for the stream of a body.
 type bodyRelay func(to io.Writer, from transport.ReceiveStream) error
 
-func relayUnchanged(to io.Writer, from transport.ReceiveStream) error {
-	return copyPieces(to, nil, from)
-}
-
 // relayBody relays the body on the stream numbered from. If either side resets its stream, the other gets the same
 // code.
 func relayBody(ctx context.Context, bodies *bodystream.Set, from uint64, to transport.SendStream, relay bodyRelay) {

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"log"
 	"weida/broker"
 )
@@ -11,10 +12,9 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer b.Close()
 	r, err := b.Publish(context.Background(), "orders", []byte("hello"))
-	if err != nil {
-		log.Panic(err)
+	if err := errors.Join(err, b.Close()); err != nil {
+		log.Fatal(err)
 	}
 	log.Println(r.Evidence, "at offset", r.Offset)
 }

@@ -96,8 +96,8 @@ func (r *Registry) Connect(forward Forwarder, observe func(*control.State)) {
 	r.forward, r.observe = forward, observe
 }
 
-// AllowChanges says that the cluster is known to have control.MinClusterVersion. Until then the reconciler does nothing,
-// and Propose waits. It must be called at most once.
+// AllowChanges says that the cluster is known to have control.MinClusterVersion. Until then the reconciler does
+// nothing, and Propose waits. It must be called at most once.
 func (r *Registry) AllowChanges() {
 	close(r.allowed)
 	r.signal()

@@ -338,7 +338,7 @@ func (b *backupRun) queue(ctx context.Context, it *adminclient.Resource) (Line, 
 		err = b.writer.EndQueue(kept)
 	}
 	if err == nil && c.dead && len(kept) > 0 {
-		err = c.saveCopies(ctx, &line)
+		err = c.saveCopies(ctx)
 	}
 	if err == nil && history != nil {
 		err = c.saveHistory(ctx, history, kept, &line)

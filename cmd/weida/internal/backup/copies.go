@@ -13,7 +13,7 @@ import (
 
 // saveCopies writes which of the backup's queues have copies of the queue's dead messages. Those queues are copied
 // later, or during a hold of this one, so the backup has each such copy unless it was consumed.
-func (c *queueCopy) saveCopies(ctx context.Context, line *Line) error {
+func (c *queueCopy) saveCopies(ctx context.Context) error {
 	var list []wire.Copies
 	err := c.read(ctx, func() (err error) {
 		list, err = c.client.Copies(ctx, c.name, c.uid)

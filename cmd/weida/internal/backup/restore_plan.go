@@ -303,9 +303,7 @@ func (p *restorePlanner) fitQueue(s *restoreStep, spec *control.QueueSpec) (chan
 func (p *restorePlanner) fitConnector(s *restoreStep, spec *control.ConnectorSpec) (changed bool, err error) {
 	switch toBroker := spec.Protocol != connector.Protocol; {
 	case p.readsByPosition(spec, s.progress):
-		if err := p.holdSource(s, spec); err != nil {
-			return false, err
-		}
+		holdSource(s, spec)
 		changed = true
 	case toBroker && spec.Direction == "source":
 		s.note("a restored source starts as a new one, and takes messages from the other broker; --skip-connectors " +

@@ -65,7 +65,7 @@ func (p *restorePlanner) readsByPosition(spec *control.ConnectorSpec, saved *arc
 }
 
 // holdSource makes a source wait for the operator. Where its protocol allows that, it will start at its position.
-func (p *restorePlanner) holdSource(s *restoreStep, spec *control.ConnectorSpec) error {
+func holdSource(s *restoreStep, spec *control.ConnectorSpec) {
 	if spec.Policy == nil {
 		spec.Policy = make(map[string]string)
 	}
@@ -94,5 +94,4 @@ func (p *restorePlanner) holdSource(s *restoreStep, spec *control.ConnectorSpec)
 		spec.Policy["startAt"] = strconv.FormatUint(position, 10)
 		s.note("its policy.startAt is %d, where it was when the backup began; keep that if its origin is the same", position)
 	}
-	return nil
 }

@@ -78,9 +78,8 @@ func TestRestoredSourceWaitsAndGoesOnAtItsPosition(t *testing.T) {
 }
 
 func TestSourceThatWaitedInTheBackupKeepsItsStart(t *testing.T) {
-	p, step := restorePlanner{restoreRun: &restoreRun{version: control.MaxClusterVersion}}, &restoreStep{}
 	spec := control.ConnectorSpec{Protocol: "file", Policy: map[string]string{"restored": "wait", "startAt": "13"}}
-	succeed(t, p.holdSource(step, &spec))
+	holdSource(step, &spec)
 	if spec.Policy["startAt"] != "13" || !strings.Contains(fmt.Sprint(step.notes), `startAt "13"`) {
 		t.Errorf("the policy is %v, with the notes %q", spec.Policy, step.notes)
 	}

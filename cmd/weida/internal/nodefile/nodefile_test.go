@@ -51,7 +51,6 @@ func TestNodeFileContradictions(t *testing.T) {
 			t.Errorf("%q: %v, want %q", text, err, want)
 		}
 	}
-
 }
 
 func TestTransferRate(t *testing.T) {

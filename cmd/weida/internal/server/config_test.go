@@ -61,8 +61,10 @@ func TestSeedWithAdvertise(t *testing.T) {
 }
 
 func TestHTTPSListener(t *testing.T) {
-	f := nodefile.File{HTTPS: ":8443", Issuer: "i",
-		Certificate: &nodefile.Certificate{Chain: "c", Key: "/k"}, HTTPSAdvertise: "MQ.test:443"}
+	f := nodefile.File{
+		HTTPS: ":8443", Issuer: "i",
+		Certificate: &nodefile.Certificate{Chain: "c", Key: "/k"}, HTTPSAdvertise: "MQ.test:443",
+	}
 	want := broker.HTTPSListener{Listen: ":8443", Advertise: "mq.test:443", Chain: "n1/c", Key: "/k"}
 	if got := HTTPSListener(&f, "n1/node.yaml"); got != want {
 		t.Errorf("got %+v", got)
