@@ -52,4 +52,45 @@
 // Run retries for ever, with a bounded exponential backoff, and Status reports the error. It gives up only on an
 // invalid spec (*SpecError). A file connector's memory is bounded by the number of messages in flight, whatever their
 // length. A connector to another broker holds whole bodies: windowBytes, and the message or batch that exceeds it.
+//
+// # Positions
+//
+// A position is a number that the other broker gives each message, such as a Kafka offset or a JetStream sequence.
+//
+// A source acknowledges a message only after the queue gave the spec's evidence. If a message was stored with less, the
+// source publishes it again. Messages keep their order, except that those in flight can overtake one that the queue
+// refuses temporarily. While the queue is full or unavailable, a source without positions keeps its connection and its
+// unacknowledged messages. If the other broker ends that connection, the source connects again only after a change of
+// its spec, or after the queue has taken its oldest message, which is then stored twice.
+//
+// A message with a position is stored once across crashes. Each partition is one producer with an id,
+// connector-UID-HASH, and the position is its sequence. Three limits follow:
+//
+//   - Only messages within 1024 consecutive positions are in flight together, so a sparse selection moves more slowly.
+//   - Rewinding the other broker stores nothing again. To read messages again, recreate the connector.
+//   - Each partition counts against the queue's limit of producers, until the connector is deleted.
+//
+// A Kafka or JetStream source registers two more such producers, which publish nothing: one for the name of its topic
+// or stream, and one for its id. They tell any node that startAt no longer applies, and whether the topic was created
+// again. A source without them and without a position takes its start for the first. That is so if they were deleted
+// while it was stopped. After the topic was created again, one more producer keeps that report in the basis.
+//
+// An exchange stores no position. Instead, each copy tells its queue the position below which all copies are stored,
+// and each queue recognizes its own repeats. A source that starts asks all queues that the exchange can reach, with any
+// key. If it needs a position and none of those that answer has one, it waits for the others. A first start therefore
+// needs them all.
+//
+// Each partition counts against the limit of producers in each queue that it reaches. A source with positions also
+// registers up to four producers that publish nothing in the oldest bound queue. The queues' leaders remove all of them
+// within about a minute after the connector is deleted.
+//
+// # Deletion and restore
+//
+// If a connector of any protocol is deleted while its node is down, the queue's leader removes its producers or its
+// subscription. It checks after each deletion, and once a minute. A file connector's small files .weida-connector-UID.*
+// then stay in the connector directory, and you may remove them.
+//
+// A restored cluster may use the connector directory of its original, once that has stopped. The .owner files there
+// name the connector that last used a state or wrote a sink's file. A connector that finds another owner starts as a
+// new one.
 package connector

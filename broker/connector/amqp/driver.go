@@ -1,4 +1,3 @@
-// Package amqp is the connector driver for AMQP 1.0.
 package amqp
 
 import (

@@ -1,7 +1,3 @@
-// Package jetstream is the connector driver for NATS JetStream.
-//
-// A source reads a stream through a durable pull consumer, and gives stream sequences as positions. A sink publishes to
-// a stream and waits for its acknowledgements.
 package jetstream
 
 import (

@@ -1,4 +1,3 @@
-// Package kafka is the connector driver for Kafka, built on franz-go.
 package kafka
 
 import (

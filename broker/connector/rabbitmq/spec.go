@@ -1,4 +1,3 @@
-// Package rabbitmq is the connector driver for RabbitMQ's classic queues, quorum queues and streams, over AMQP 0-9-1.
 package rabbitmq
 
 import (

@@ -1,9 +1,3 @@
-// Package amqp is a node's AMQP 0-9-1 listener. It is a Go client of its own node, and acts on behalf of each client
-// that logs in. The node forwards the streams to the queue's leader, so any node serves any queue.
-//
-// One goroutine reads each connection, and calls a method of channel for each AMQP method. These calls and the hooks
-// that end a channel or a connection hold connection.turn, so they never run at the same time. Frames may be sent from
-// any goroutine, and sending never blocks.
 package amqp
 
 import (
