@@ -57,7 +57,7 @@ func sections(t *testing.T) map[string]string {
 }
 
 // notCommands are the sections that are about no command.
-var notCommands = []string{"", "Shared flags", "Exit status", "Errors", "Files of dev", "Doctor checks"}
+var notCommands = []string{"", "Shared flags", "Exit status", "Files of dev", "Doctor checks"}
 
 // TestCLIPage: the page has a section for every command, which begins with its usage, and no others.
 func TestCLIPage(t *testing.T) {
@@ -132,6 +132,20 @@ func TestHelp(t *testing.T) {
 		}
 		if !shown {
 			t.Errorf("%s: its examples do not show it", name)
+		}
+	}
+}
+
+func TestHelpEndsWithDetails(t *testing.T) {
+	for name, details := range helpDetails {
+		var out strings.Builder
+		root := newRoot()
+		addHelp(root)
+		root.SetOut(&out)
+		root.SetArgs(append(strings.Fields(name), "--help"))
+		must(t, root.Execute())
+		if !strings.HasSuffix(out.String(), details+"\n") {
+			t.Errorf("the help of %s does not end with its details", name)
 		}
 	}
 }

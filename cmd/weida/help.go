@@ -49,6 +49,11 @@ func addHelp(root *cobra.Command) {
 		show(cmd, args)
 		return nil
 	}
+	describe := root.HelpFunc()
+	root.SetHelpFunc(func(cmd *cobra.Command, args []string) {
+		describe(cmd, args)
+		printDetails(cmd)
+	})
 	usage := root.UsageFunc()
 	root.SetUsageFunc(func(cmd *cobra.Command) error {
 		if cmd != root {
