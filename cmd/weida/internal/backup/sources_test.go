@@ -78,6 +78,7 @@ func TestRestoredSourceWaitsAndGoesOnAtItsPosition(t *testing.T) {
 }
 
 func TestSourceThatWaitedInTheBackupKeepsItsStart(t *testing.T) {
+	step := &restoreStep{}
 	spec := control.ConnectorSpec{Protocol: "file", Policy: map[string]string{"restored": "wait", "startAt": "13"}}
 	holdSource(step, &spec)
 	if spec.Policy["startAt"] != "13" || !strings.Contains(fmt.Sprint(step.notes), `startAt "13"`) {
