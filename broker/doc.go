@@ -3,14 +3,27 @@
 // [Embed] is the one call that most programs need. [Open] starts a node without a client.
 //
 // A [Node] is one process with one data directory and one key pair. It serves queues over QUIC to the clients whose
-// keys it trusts. Its parts are:
+// keys it trusts. This package has the node's Config, its ports, the wiring of its parts and its shutdown.
 //
-//   - the store and the host (packages wal and raftstore), which run the logs;
-//   - the registry (internal/registry), the state machine of the control log, which lists the nodes and queues;
-//   - the cluster manager (internal/cluster), which joins the cluster and opens the replicas placed on this node;
-//   - one engine.Queue per open replica, which proposes commands and computes evidence;
-//   - the session server (internal/session), which serves clients, and redirects or forwards them to a queue's leader;
-//   - the admin API (package admin), which sees the node through internal/operations.
+// # Subjects
+//
+// Each subfolder is one subject, and imports only those before it. The store below them is in raftstore and wal.
+//
+//   - wire has frames, error codes, headers, routing keys and the AMQP codec.
+//   - endpoint has QUIC, keys and the links between nodes.
+//   - client is the Go client.
+//   - control is the registry: the specs of all resources, and their placement.
+//   - api has the admin API's types and its client.
+//   - queue has the state machine of a queue, its engine and the mover of dead letters.
+//   - access has logins, permissions and the limits of clients.
+//   - session serves the client protocol, and publishes to exchanges.
+//   - connector moves messages to and from files and other brokers.
+//   - cluster has membership, upgrades and this node's replicas.
+//   - admin has the HTTP routes, the metrics and the console.
+//   - rabbit has the AMQP listener, RabbitMQ's management API and the import of its definitions.
+//   - operations does what the admin API asks of a node, and calls other nodes.
+//
+// Package brokertest starts a node for an application's tests. The folder tests has weida's own tests of whole nodes.
 //
 // # Guarantees
 //

@@ -1,4 +1,38 @@
 // Package packaging_test checks the packages and the deployment files by using them.
+//
+// As root, WEIDA_TIER=long go test ./packaging needs Debian's packages prometheus, systemd-container, iproute2 and
+// ca-certificates. It installs nothing outside its own namespaces. eval "$(.ci/install system containers)" adds podman,
+// runc, Compose, Testcontainers and Celery.
+//
+//   - .deb, built with --host-deb, in the long tier. Tested: The commands of Installation on three containers with
+//     systemd; SIGHUP, connectors, upgrade, purge, restart, and recovery from one disk. Scripts replace ssh and scp.
+//     Not tested: the start at boot; the larger socket buffers.
+//   - archives. Tested: Their programs compile. Not tested: No test builds the archives.
+//   - .deb, in the long tier. Tested: The commands that bring back a lost cluster, under a Go producer and workers in
+//     Celery, Python and JavaScript. An old node returns.
+//   - image, in the long tier. Tested: The manual's commands with podman and runc on three hosts: an upgrade from the
+//     last release and a kill, under a producer. Two builds give the same bytes. Not tested: arm64; Docker's engine; a
+//     registry; rootless podman.
+//   - image for development, in the long tier. Tested: Testcontainers for Python and Node, Compose with pika, and
+//     Chromium, on podman's socket. Not tested: Docker's engine; Testcontainers for Java and .NET.
+//   - container file, in the long tier. Tested: Podman builds both targets, and the results have the images' files and
+//     settings. The installed Go takes the place of the image golang. Not tested: the image golang.
+//   - Compose file. Tested: Its command, environment and health check without a container. In the long tier, Docker's
+//     Compose runs it on podman. Not tested: a build by Compose.
+//   - Kubernetes files. Tested: The manual's commands, with a script in place of kubectl. Pods run with their users,
+//     Secrets, arguments and probes. DNS names appear late, and a new pod has a new address. The long tier compares
+//     their user, arguments and ports with the image, and runs it with the settings of admin.yaml.
+//   - Kubernetes files, on a real Kubernetes. Tested: The manual's commands at the restricted pod security level, under
+//     Celery: the set-up, a forwarded port, the replacement of each pod, a lost volume, and a fourth node. Not tested:
+//     several machines; zones.
+//   - Helm chart. Tested: Its templates and schema, and the steps of its jobs against a stand-in for the API server. In
+//     the long tier, on a real Kubernetes under Celery: upgrades, rollbacks, evictions, growth, a lost volume, a
+//     renewed certificate, a restore, and the move from the static files. Not tested: several machines; zones; Helm 3;
+//     Argo CD; cert-manager and the Prometheus operator themselves.
+//   - memory limit. Tested: files in the layout of cgroup versions 1 and 2. Not tested: a limit that the kernel
+//     enforces.
+//   - alert rules, dashboard. Tested: promtool checks and fires each rule, and checks a real scrape, which has every
+//     metric. Each panel's query returns data.
 package packaging_test
 
 import (

@@ -1,5 +1,8 @@
 // Package access knows who is calling, and what that caller may do. A Table merges the node file's trust list with the
 // Client resources. Logins turn a key or a token into a Caller, and Watch ends its work when it is revoked.
+//
+// Logins, permissions and the limits of a client belong in this folder, for all protocols. The subfolders are
+// clientlimit (rates and connections), passwordcheck and sso (the tokens of identity providers).
 package access
 
 import (

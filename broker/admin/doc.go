@@ -7,6 +7,10 @@
 // serves only metrics and probes. A change must carry the header X-Weida, which a web page from another site cannot
 // send.
 //
+// A node's own HTTP routes, its metrics and its console belong in this folder. The subfolders are httpapi (what all
+// routes share), httpmsg (the routes for messages), page (the console's files) and kafkaquorum (the listener for
+// Kafka's admin clients). Tests use admintest and pagetest.
+//
 // # Guarantees
 //
 //   - A mutation is answered when it is committed, which may be before it has taken effect.

@@ -1,6 +1,8 @@
 // Package client is for users who publish, consume and read in Go. It owns a program's connections, finds each queue's
 // leader, and reopens lost streams.
 //
+// This folder has only the Go client, and its tests in clienttest. Package session is the node's side of the protocol.
+//
 // # Overview
 //
 // Connect connects from a context file. Client.Publish then stores one message, and Client.Work runs a handler for the

@@ -1,23 +1,3 @@
-// Package cluster owns a node's membership of its cluster and the replicas that are placed on the node.
-//
-// [Manager] builds the parts and connects them:
-//
-//   - [Peers] keeps the links to the other nodes, and makes calls over them.
-//   - joiner opens the control log. It asks the cluster for a replica of it first, if the node has no sound one.
-//   - membership and displacement notice that the node was removed, or that another process has taken its place.
-//   - linker keeps the links in line with the members, and ownAddress decides the address that the node registers.
-//   - [Replicas] opens, closes, sets aside and destroys the replicas of queues. [Queues] lists the open ones.
-//   - startup opens the replicas that the node has at its start, and leaves idle ones dormant.
-//   - reconcilerRuntime and connectorRuntime carry out the decisions of the reconciler in package control.
-//   - [Movers] moves dead letters to their dead-letter queues, and back.
-//   - owners tells the registry which auto-delete queues have lost their last consumer.
-//   - expirer deletes the queues that have been unused for longer than their lifetime allows.
-//   - orphans removes the producer ids and subscriptions of deleted queues and connectors.
-//   - [Revocations] takes back the deliveries of clients that have lost their permission.
-//   - nodeLog logs what happens to the other nodes.
-//   - versionKeeper raises the cluster version.
-//
-// A node without seeds is a cluster of its own. It has no Peers, and owns the control log without Raft.
 package cluster
 
 import (

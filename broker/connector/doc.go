@@ -5,6 +5,10 @@
 // and needs nothing from the control group while it runs. Its spec states the evidence that it gives and the losses
 // that it accepts; spec.go and remotespec.go check both.
 //
+// Whatever moves messages to or from a file or another broker belongs in this folder. The subfolder driver has the
+// interface, which kafka, rabbitmq, jetstream and amqp (AMQP 1.0) implement. The tests with a node are in
+// connectortest.
+//
 // # Other brokers
 //
 // A source (importer.go) acknowledges a message only after the queue gave the spec's evidence. If the message has a

@@ -11,4 +11,8 @@
 // Any goroutine may call the package. A stream has one reader and one writer at a time.
 //
 // The errors *UntrustedError, *UnreachableError and *KeyError say what to do about them.
+//
+// Whatever carries bytes between clients and nodes belongs in this folder. The subfolders are peer (the links between
+// nodes), transport (a connection as both sides use it), memconn (such a connection in memory), channel, bodystream,
+// liveness, udp and tcp.
 package endpoint

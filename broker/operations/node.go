@@ -3,6 +3,9 @@
 //
 // Each call is declared once, in the file of its subject, with its types and its handler. A nodeCall goes to a given
 // node, and a leaderCall to the node that leads a queue. Either is served without the network if that is this node.
+//
+// The work behind an admin route belongs in this folder if it needs the node's parts or another node. The subfolders
+// are activity (the recent load, for charts) and latency (histograms of publishes).
 package operations
 
 import (

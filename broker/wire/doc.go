@@ -3,6 +3,11 @@
 // A stream is a sequence of frames. Each has a type, a payload length and a payload; the first two are QUIC varints.
 // docs/internals/client-protocol.md specifies every frame.
 //
+// What clients and nodes must agree on belongs in this folder: frames, error codes, and the meaning of a header or a
+// routing key. The subfolders are amqp (the codec and the properties of AMQP 0-9-1), routing (which queues a key
+// reaches), compression and retry. The headers of one feature each are in copies, deaths, foreign, headernames and
+// schedule.
+//
 // # Guarantees
 //
 //   - Decoding is strict. An unknown type, an undefined value, a length above its limit or trailing bytes give a

@@ -174,4 +174,15 @@
 // A failed run prints its seed, the end of its transcript and the command that replays it. More checks guard the
 // simulator itself: it must notice each deliberate bug in mutation.go, and each fault in matrix.go and each case in
 // coverage.go must happen.
+//
+// The rules for consumers exempt a delivery that was open in entries which the log has lost. That needs a data-loss
+// event, or a power cut or a failed flush of a queue with one replica. A run with --written --seed 1 --seeds 30 fails
+// unless it has recoveries from the leader, recoveries from the best log and real losses.
+//
+// In the run redo, a node gets a small redo file, or none, at each start. The run flips bits in that file and destroys
+// it. The mutations whose names begin with ring disable its rules.
+//
+// TestGrownClusterMeetsEachFaultTwice and TestDrainBesideASmallDisk in fuzz/cluster repeat the run growth with real
+// processes. No replica may be placed on a disk that is too small for it. The disks of fuzz/crash have different sizes
+// too.
 package main

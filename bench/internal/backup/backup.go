@@ -1,4 +1,11 @@
 // Package backup is `bench backup`, which measures the speed and the memory of one backup.
+//
+// One queue with one replica is filled. weida backup and weida restore --verify-only run as separate processes. One
+// body is a tenth of the data. Of the rest, 40 % is in bodies of 4 MB, 40 % in bodies of 400 KB, and 20 % in bodies of
+// 1 KB.
+//
+// Peak RSS is the kernel's VmHWM. The node's is reset when the backup begins, and the command's is read every 10 ms.
+// The benchmark fails if the file lacks a message, or if a process reaches 256 MiB.
 package backup
 
 import (

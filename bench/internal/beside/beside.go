@@ -1,4 +1,19 @@
 // Package beside is `bench beside`, which measures one queue's latency while another queue has a fault.
+//
+// The background traffic is the same in all phases. Latency is measured until the confirm, and until the delivery.
+// --own-disk does not exclude other programs' use of the CPU.
+//
+// damaged flips two bits a second. failing uses a new queue in each phase. searched has bodies of 256 bytes. With three
+// replicas, the fault is on the leader of the measured queue.
+//
+// failing and stalled use ext4 on an emulated device that recognises the blocks of one queue by their contents. Other
+// blocks and flushes of other files proceed, but a syncfs waits for the stalled file. A device that stalls completely
+// stops all of its queues, and their leaders move to other nodes.
+//
+// Ratio is the p99 of a fault phase divided by the p99 of the two phases around it. Noise is the larger p99 of those
+// two phases divided by the smaller. A ratio within the noise shows no effect.
+//
+// large measures the body alone before and after the run.
 package beside
 
 import (

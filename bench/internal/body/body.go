@@ -1,4 +1,6 @@
 // Package body is `bench body`, which publishes one large body and reads it back.
+//
+// The body is incompressible. The nodes' message limit is raised.
 package body
 
 import (

@@ -1,4 +1,9 @@
 // Package bounds is `bench bounds`. It sends large AMQP inputs to a node, and measures a small publisher beside them.
+//
+// bench bounds sends large AMQP inputs to one node with a memory budget of 512 MiB. Each input gets a new node, and is
+// sent at ten times its usual size, at its limit and beyond. Where a limit would take minutes to prepare, the largest
+// size is below it. Meanwhile a small publisher on another connection sends one message at a time, with a pause of 2
+// ms.
 package bounds
 
 import (

@@ -1,4 +1,19 @@
 // Package budget is `bench budget`, which overloads nodes that have a memory budget.
+//
+// bench budget starts three nodes with a memory budget of 512 MiB, and fills a backlog of 8,000 messages of 60 kB.
+// Every queue has three replicas. These clients then connect to the first node at once:
+//
+//   - 1,000 AMQP connections: Each has a consumer without a prefetch count, and stops reading. Nine of ten are on the
+//     backlog, and the others on the queue of the large bodies.
+//   - 100 AMQP connections: publish bodies of 8 MB.
+//   - 32 connections each over AMQP, HTTP and QUIC: publish bodies of 16 kB as fast as the node takes them; over HTTP
+//     in batches of 25.
+//   - a small AMQP producer and its consumer: pass one message at a time, and measure the time from its publish to its
+//     confirm and its delivery.
+//   - an admin: asks for the cluster's status each second.
+//
+// The publishers begin messages for 20 s, and the load ends with the last answer. The benchmark then reads every queue,
+// and fails if one has fewer messages than were confirmed. The run writes several gigabytes.
 package budget
 
 import (

@@ -1,4 +1,3 @@
-// Package capacity is `bench scale`, `depth`, `delayed`, `due`, `keys` and `connections`.
 package capacity
 
 import (

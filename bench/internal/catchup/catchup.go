@@ -1,4 +1,9 @@
 // Package catchup is `bench catchup`, which times a follower that has missed messages, and a new replica.
+//
+// bench catchup kills a follower's node, publishes messages, and starts the node again. It then kills that node,
+// removes its replica and starts it once more, so that the cluster makes a new replica from a snapshot. Each time
+// counts from the node's start until the replica holds what the leader had committed 100 ms before. A relay in the
+// benchmark's process adds the --round-trip.
 package catchup
 
 import (

@@ -1,4 +1,21 @@
 // Package coldstart is `bench coldstart`, which kills and starts nodes that have many queues.
+//
+// The queues are created as in bench scale. The page cache is not dropped before an event. Each item names an event,
+// and then the state that ends it:
+//
+//   - All nodes are killed and started. weida status would call the cluster healthy.
+//   - The leader of the newest queue is killed. Every group has a leader and a majority in sync.
+//   - That node is started again. The cluster is healthy, and every queue has its planned leader.
+//
+// A queue serves when a new client has a confirmed message in the newest queue. The nodes' CPU time and peak RSS
+// include their answers to the benchmark's polls. The pause between two polls is three times as long as the last one
+// took, so the end is seen late by up to that much.
+//
+// --idle leaves the queues idle before the kill. --each then publishes a first message to every queue through one
+// client: to 100 queues one after the other, and to the others 64 at a time.
+//
+// --rest measures the CPU time of the idle nodes after the start. In the first minutes that includes the checkpoints of
+// the elections and the first scrub.
 package coldstart
 
 import (

@@ -1,4 +1,12 @@
 // Package failover is `bench failover`, which measures the pause of producers after their leader's fault.
+//
+// bench failover starts three nodes, and one Go client with a producer for each queue. The producers have ids, and
+// together send up to 1,000 messages a second. A fault then hits the leader of the first queue, to which the client
+// connected first. Every producer sends a message at once. The pause is the time from the fault until the last of these
+// messages is confirmed. Any other outcome fails the run.
+//
+// partition and split drop packets silently. All traffic then crosses a relay in the benchmark's process, so they need
+// no root.
 package failover
 
 import (

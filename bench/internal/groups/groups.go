@@ -1,4 +1,13 @@
 // Package groups is `bench groups`, which compares queues with and without message groups.
+//
+// Each scenario has a baseline in the same run. Bodies have 62 to 450 bytes.
+//
+//   - many: Each message has a random group. The passes take turns with passes without groups.
+//   - stuck: A consumer holds the first of a million messages of one group. Single messages of another group are timed
+//     from publish to delivery, in turns with an empty queue.
+//   - deep: Another node does the same without groups.
+//
+// go test ./broker/queue -run '^$' -bench GroupsHeap gives the live heap that the groups of deep add.
 package groups
 
 import (

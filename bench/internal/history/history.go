@@ -1,4 +1,22 @@
 // Package history is `bench history`, which measures streams.
+//
+// 1,024 messages are in flight. weida's Go client adds 1 % of repeats, which no rate counts.
+//
+//   - size: Each size has a cluster. It reports the largest live heap of a node, and the time from the start of a
+//     killed node until its replica has applied what it had. It needs 27 GB of disk.
+//   - segments: The log is opened without a clean stop and with a cold page cache, and its bodies are retained. Each
+//     segment has 1,999 empty bodies in two runs.
+//   - publish: The stream is at its limit of 128 MB, and the queue has no consumers. JetStream flushes always.
+//   - read: The ten readers take a tenth each. JetStream has ordered consumers.
+//   - beside: Another queue gets a message every 10 ms. Its latency alone is compared with that during ten weida read
+//     of five million cold messages, the install of a new replica, and the removal of the files after a purge. A second
+//     cluster does the same without the other queue.
+//   - replica: A node starts without its replica. On a second cluster it is killed halfway, and the bodies that it
+//     lacks are counted before and after. JetStream does not flush here. It needs 57 GB of disk.
+//   - disk: A stream with bytes: 1Gi gets four times that. The nodes' files are measured every 100 ms.
+//
+// publish and read give the medians of --runs, in which the brokers take turns on new clusters. RabbitMQ's streams do
+// not flush, so they are compared with a written stream, both over AMQP 0-9-1.
 package history
 
 import (

@@ -1,4 +1,9 @@
 // Package logins is `bench logins`, which measures AMQP logins with passwords.
+//
+// bench logins uses one node. First, eight programs open an AMQP connection for each confirmed message, with a token
+// and with a password in turns. Then a connected client sends one message at a time, with a pause of 2 ms, alone and
+// beside 200 connections that try wrong passwords. Half of those name eight clients that have never logged in, so each
+// guess needs a slow hash. The others name no client. Each figure is the median of the runs.
 package logins
 
 import (

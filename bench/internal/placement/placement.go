@@ -1,4 +1,10 @@
 // Package placement is `bench placement`, which measures repairs, rebalances and slow nodes.
+//
+//   - repair: Each queue has one message. The time counts from the end of a repairAfter of 45 s. A queue that is pinned
+//     to other nodes gets 200 messages a second before and meanwhile.
+//   - grow: The rebalance runs beside the same pinned queue.
+//   - pauses, loss: The latency of 100 publishes a second is taken before, and from 30 s on.
+//   - load: Thirty queues are published to and consumed at full speed. The terms of all groups must stay as they are.
 package placement
 
 import (

@@ -1,4 +1,3 @@
-// Package pub is `bench pub`, which compares the rate of publishes with the raw disk and with QUIC alone.
 package pub
 
 import (

@@ -1,4 +1,6 @@
 // Package store is `bench wal`, which measures the store without a broker.
+//
+// Each case alternates with a baseline on the same disk.
 package store
 
 import (

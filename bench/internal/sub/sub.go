@@ -1,4 +1,6 @@
 // Package sub is `bench sub`, which measures consumers that compete for one queue.
+//
+// Each case runs three times. A message counts when its settle is confirmed. The time includes connecting.
 package sub
 
 import (

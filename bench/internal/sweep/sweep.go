@@ -1,4 +1,3 @@
-// Package sweep is `bench sweep`, which measures replicated throughput beside other brokers.
 package sweep
 
 import (

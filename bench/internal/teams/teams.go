@@ -1,4 +1,21 @@
 // Package teams is `bench teams`, which measures one team's latency while another floods the cluster.
+//
+// bench teams runs two teams on three nodes. It first measures the cluster's capacity in small messages and in bodies
+// of 1 MiB. One team gets limits of a fifth of each, spread over the nodes, and a quota that its rate fills in a fifth
+// of a phase. It then floods each node over AMQP with small messages, large bodies, fan-outs to 16 queues, declares and
+// new connections.
+//
+// The other team publishes and consumes at a steady rate over QUIC. Until a node is killed, it also connects over AMQP
+// up to ten times a second, declares a queue, and publishes to it.
+//
+//   - warm-up, usual. The flooder: is idle.
+//   - flood. The flooder: also consumes, and has had one phase to use up its bursts. Target: twice the other team's
+//     usual p99 at most.
+//   - full quota. The flooder: no longer consumes. Target: the same, and its bytes within the manual's overshoot.
+//   - failover. The flooder: fills its purged queues again while a node is killed. Target: its bytes.
+//   - no control group. The flooder: fills a queue with one replica again, on the last node. Target: its bytes.
+//
+// The other team must get no refusal in any phase. The bytes are those that the queues' leaders report.
 package teams
 
 import (

@@ -1,6 +1,3 @@
-// Package traffic runs the workloads of ordinary applications against a cluster that speaks AMQP 0-9-1. Every worker
-// has a connection of its own, and the connections go to the nodes in turn. Durable queues are quorum queues, messages
-// are persistent, and the size of each body is drawn from a range.
 package traffic
 
 import (

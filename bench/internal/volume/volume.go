@@ -1,4 +1,12 @@
 // Package volume is `bench volume`, which measures steady load on imitated cloud volumes.
+//
+// An imitated cloud volume is a loop device over memory that limits its requests and bytes a second, and adds a
+// latency. Adjacent requests count as one towards the limit, up to 256 KiB. The report counts each. The imitation uses
+// the same cores as the nodes, so a small volume stands in for a larger one under more load.
+//
+// Messages of 60 to 450 bytes go over AMQP at a constant rate to random queues, whose workers acknowledge them. A
+// latency counts from when a message was due until its delivery. In beside-*, the messages and their neighbour first
+// run alone for a third of the time each.
 package volume
 
 import (

@@ -2,6 +2,14 @@
 
 // Package pagetest runs the web page in headless Chromium. It has only tests, so that no other package depends on the
 // browser's driver. They are system tests.
+//
+// With WEIDA_PICTURES=DIR, the tests save a picture of each view and dialog there.
+//
+// These commands renew docs/page.png. The page uses the font Inter if it is installed.
+//
+//	weida dev --nodes 3 --data /tmp/weida-picture &
+//	WEIDA_CONTEXT=/tmp/weida-picture/context.yaml WEIDA_SCREENSHOT=$PWD/docs/page.png \
+//	  go test -tags system -count=1 -run TestScreenshot ./broker/admin/pagetest
 package pagetest
 
 import (

@@ -15,7 +15,7 @@ import (
 )
 
 // TestScreenshot adds queues to a running development cluster, puts them under a light load for the two minutes that
-// the chart shows, and saves a picture of the overview. docs/internals/testing.md has the commands.
+// the chart shows, and saves a picture of the overview. The package comment has the commands.
 func TestScreenshot(t *testing.T) {
 	file, contextPath := os.Getenv("WEIDA_SCREENSHOT"), os.Getenv("WEIDA_CONTEXT")
 	if file == "" || contextPath == "" {

@@ -1,5 +1,3 @@
-// Package harm judges whether a change destroys or weakens anything. Every way into a cluster uses Judge, and needs its
-// user's consent for what that finds. See "One function judges a change" in docs/internals/design.md.
 package harm
 
 import (

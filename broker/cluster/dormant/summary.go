@@ -1,8 +1,3 @@
-// Package dormant describes the replicas that a start may leave closed.
-//
-// A node with many replicas records a summary of each idle one. At the next start, a replica is dormant if its summary
-// still holds. It is opened when something needs it, and its summary answers for it until then. Raft never reads a
-// summary, so a missing or wrong one cannot lose a message. docs/internals/design.md has the rules.
 package dormant
 
 import (

@@ -2,6 +2,10 @@
 //
 // Silence alone proves nothing: the other process may be paused or overloaded. Each caller therefore acts only if it
 // has a second sign, such as an ICMP error or another node's report.
+//
+// The report names a node, not a queue. One request thus serves any number of queues, and needs no permission. The
+// ordinary redirects then name the new leaders. A client dials the second node only when it needs it, because a standby
+// connection for every client would halve the clients that a cluster can take.
 package liveness
 
 import (

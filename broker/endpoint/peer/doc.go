@@ -37,4 +37,23 @@
 // says that the peer's port is closed and a probe gets no answer.
 //
 // docs/internals/peer-protocol.md specifies the bytes on the streams.
+//
+// # Each shard keeps a stream for its Raft exchanges
+//
+// A new stream for each exchange costs a goroutine on both nodes, a response and the packets that acknowledge them. A
+// shard therefore queues its exchanges on a long-lived stream, without blocking and without a response. A lost packet
+// delays that shard's later exchanges until it is retransmitted. It delays no heartbeat and no other stream. The
+// receiver never waits for a group while it reads, so a slow group stalls no other.
+//
+// An exchange takes a stream of its own when the shard's stream has no flow-control credit for it. Later exchanges do
+// the same until all such streams are answered, so that none overtakes an earlier one.
+//
+// # Raft exchanges are sent in order
+//
+// QUIC normally interleaves all streams that have data. Under load every exchange would then finish late, and frames
+// would wait for gaps until they counted as lost. Exchanges are therefore sent in the order in which they were opened
+// (non-incremental, in the terms of RFC 9218). A stream without flow-control credit is skipped.
+//
+// Shard streams have a higher urgency and take turns. Heartbeats have the highest. On the payload connection, long
+// transfers have a lower urgency than queue payloads.
 package peer

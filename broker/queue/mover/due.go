@@ -12,7 +12,7 @@ import (
 )
 
 // In the queue of a delayed exchange, a message is dead when it is due, and that exchange is its dead-letter exchange.
-// This file has what differs from the move of a dead letter. docs/internals/design.md has the rules.
+// This file has what differs from the move of a dead letter. The package comment has the rules.
 
 // ExchangeWait is how long due messages wait for the next exchange of the name of an auto-delete one that has ended.
 const ExchangeWait = 5 * time.Minute

@@ -16,7 +16,7 @@ import (
 
 // A hash gives each message to one queue. An auto-delete queue goes on taking them until it is known that its last
 // consumer is gone. It hands those over to the queues that have their keys now, because it is about to be deleted.
-// docs/internals/design.md has the rules.
+// The package comment has the rules.
 
 // HandOver moves the messages that a hash has given to this queue to its successors, while MayHandOver holds. It
 // returns nil if it has left none that may have a successor. A target or a message that fails holds up no other.

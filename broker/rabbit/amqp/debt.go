@@ -10,8 +10,7 @@ import (
 )
 
 // A message beyond a quota or a rate waits, and the node does not read its connection meanwhile. Where that wait would
-// cost a message or could not end, the node stores the message on debt instead. docs/internals/design.md has the
-// reasons.
+// cost a message or could not end, the node stores the message on debt instead. The package comment has the reasons.
 
 const (
 	// DebtMax limits the debt of a quota, and that of a client's rates, in bytes. The last input of connections that end

@@ -151,4 +151,39 @@
 // The position passes the messages that a filter leaves out, and a gap before them. If the reader ends before a
 // delivery has reported that gap, the position goes back by the gap's size from the oldest message, so the next reader
 // is told. If the node dies instead, only the queue's count of missed messages shows the gap.
+//
+// # Publishers beyond a limit
+//
+// Every protocol asks clientlimit for the rates first and quota for room afterwards, in two steps. The rates come
+// before a large body is read, and a quota needs the message's queues. A refusal gives back the room, but never the
+// rate.
+//
+// The invariant: one goroutine handles the frames of a connection in order, and only the present message waits. A
+// connection that ends has either had its messages stored, or appears in the status. No input outlives its connection.
+//
+// While a message waits, the node looks 32 KiB ahead. It stores the message on debt when the wait would do harm:
+//
+//   - The channel has no confirms, and the 32 KiB are full. Reason: The socket's window stays open. Debt up to: 32 MiB.
+//   - The channel has no confirms, a quota is full, and another method or routing key follows. Reason: That may be the
+//     consume that makes room, or a message for another team. Debt up to: 32 MiB.
+//   - The token ends within 2 s. Reason: The next one may be behind the message. Debt up to: 32 MiB.
+//   - The connection has deliveries, and works for the full quota. Reason: Its acks make the room. This also replaces a
+//     nack. Debt up to: 32 MiB.
+//   - The client has hung up, or the node ends the connection. Reason: The last messages and acks count, and precede
+//     those of the next connection. Debt up to: 64 MiB.
+//
+// The debt belongs to the quota or to the client's rates, so further connections get no more. Half of a rate repays it,
+// and the client's other publishes go on with the other half. The debt of a quota falls with its use. Nodes report what
+// they have borrowed, because the workers' reserve has to begin above it. A flood could otherwise keep a quota from
+// draining.
+//
+// When the debt is used up, the node stops reading, and the connection is stalled. No bound can save a publisher that
+// ignores both confirms and connection.blocked, so the status names its client. A quota's stalled connection gets a
+// heartbeat each second, because a killed process shows only as a failed write. If the last input exceeds the 64 MiB,
+// the node handles none of the rest. An ack must not count when the result before it is lost.
+//
+// A message waits only for a quota of its publisher's own team. The full quota of a subscriber to a shared exchange
+// refuses that subscriber's copy. Where the names and permissions leave the team in doubt, the copy uses the debt
+// first. A commit and a source connector's acknowledgement confirm every copy, so they can leave none out. A
+// transaction therefore borrows from the subscriber's quota before it fails or waits, and a source waits.
 package amqp

@@ -1,12 +1,3 @@
-// Package exchange publishes the messages that a node receives for exchanges. It routes each message by the node's own
-// registry, and sends one copy to each queue as a client of the node.
-//
-// A message takes this path:
-//
-//  1. Publisher.Route, or a Sender, finds its queues, and checks the request against the offer of each.
-//  2. Message.Send appends one copy to the backlog of each target.
-//  3. Each target has a goroutine and a producer of its own, so a queue that does not answer stops no other.
-//  4. The result of the last copy completes the message.
 package exchange
 
 import (

@@ -1,15 +1,3 @@
-// Package kube runs a real Kubernetes with one node, for tests. It needs root, cgroups of version 1, and the programs
-// of `.ci/install kubernetes`.
-//
-// The cluster has an API server with RBAC and Pod Security admission, the controllers, the scheduler, a kubelet with
-// containerd, kube-proxy, CoreDNS for cluster.local, and a default StorageClass with 100 volumes. Nothing enforces a
-// NetworkPolicy. The scripts in the folder files start it.
-//
-// The cluster has cgroups and namespaces of its own, and no route out. It changes no setting of the machine, and ends
-// with the process that started it. Several clusters can run at once. Inside, /etc, /run, /var/lib and /var/log are
-// the cluster's, and the other files are the machine's.
-//
-// A test calls Start. The command in ./up starts a cluster for work by hand.
 package kube
 
 import (

@@ -1,8 +1,3 @@
-// Package memory divides a node's memory budget, and bounds the messages that the node holds for its clients.
-//
-// The messages are counted in two pools, which all protocols share: one for those on their way to a queue, and one for
-// those on their way to a consumer. Consumers that do not read therefore stop no publisher, and publishers cannot keep
-// consumers from emptying the queues. Raft and the admin API use neither pool, so they never wait for one.
 package memory
 
 const (
