@@ -138,6 +138,10 @@ func parse(name string, text []byte) (*source, error) {
 // filesWithSuffix returns the sorted paths of the matching files outside hidden directories, testdata and
 // node_modules.
 func filesWithSuffix(suffix string) (names []string, err error) {
+	// Go's test cache begins to record after TestMain. Without this it would watch the wrong files, and hide findings.
+	if err := os.Chdir("."); err != nil {
+		return nil, err
+	}
 	err = fs.WalkDir(os.DirFS("."), ".", func(name string, d fs.DirEntry, err error) error {
 		switch {
 		case err != nil:
