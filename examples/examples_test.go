@@ -111,12 +111,6 @@ func runPrograms(t *testing.T, dir string) {
 	_, err := node.Client().Publish(t.Context(), "clicks", []byte("hello"))
 	must(t, err)
 	s.start("read 0: hello", "./reader")
-	s.env = []string{"WEIDA_ALLOW_VOLATILE_DATA=true"} // the directory may be in memory
-	for _, want := range []string{"stored:flushed at offset 0", "stored:flushed at offset 1"} {
-		if out := s.run("./embed"); !strings.Contains(out, want) {
-			t.Errorf("the program with its own node printed %q", out)
-		}
-	}
 }
 
 func TestProgramsRun(t *testing.T) {
@@ -134,6 +128,13 @@ func TestProgramsRun(t *testing.T) {
 	outside.run("go", "mod", "edit", "-require", "weida@v0.0.0", "-replace", "weida="+root)
 	outside.run("go", "build", "-mod=mod", "-buildvcs=false", "-o", dir, "./...")
 	runPrograms(t, dir)
+
+	s := shell{t: t, dir: dir, env: []string{"WEIDA_ALLOW_VOLATILE_DATA=true"}} // the directory may be in memory
+	for _, want := range []string{"stored:flushed at offset 0", "stored:flushed at offset 1"} {
+		if out := s.run("./embed"); !strings.Contains(out, want) {
+			t.Errorf("the program with its own node printed %q", out)
+		}
+	}
 }
 
 // testdata/released has the Go programs of the latest release's manual and examples. They must not be edited.

@@ -46,8 +46,8 @@ func (r *requirement) check(k Kind, name string, clusterVersion uint32) *Error {
 		return nil
 	}
 	return &Error{Reason: Unsafe, Kind: k, Name: name, Message: fmt.Sprintf("%s cluster version %d, and the cluster is "+
-		"at version %d; start every member with this build; `weida status` names the members that hold the version back",
-		r.subject, r.version, clusterVersion)}
+		"at version %d; start every member with this build and without WEIDA_HOLD_VERSION; `weida status` names the "+
+		"members that hold the version back", r.subject, r.version, clusterVersion)}
 }
 
 // CheckVersion returns why the mutation must not enter the log at a cluster version, or nil.

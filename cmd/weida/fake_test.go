@@ -20,6 +20,7 @@ import (
 	"weida/broker/api/status"
 	"weida/broker/api/wording"
 	"weida/broker/control"
+	"weida/broker/control/kinds"
 	"weida/broker/wire"
 )
 
@@ -58,9 +59,10 @@ func (f *fakeAdmin) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	defer f.mu.Unlock()
 	f.asked = append(f.asked, r.Method+" "+r.URL.RequestURI())
 	path, name, ok := strings.Cut(strings.TrimPrefix(r.URL.EscapedPath(), "/v1/"), "/")
+	kind := slices.IndexFunc(kinds.All, func(k kinds.Row) bool { return k.Plural() == path })
 	switch {
-	case path == "connectors" && !ok:
-		fmt.Fprint(w, `{"kind":"ConnectorList","resourceVersion":1,"items":[]}`)
+	case path != "queues" && kind >= 0 && !ok:
+		fmt.Fprintf(w, `{"kind":"%sList","resourceVersion":1,"items":[]}`, kinds.All[kind].Name())
 		return
 	case path != "queues":
 		f.refuse(w, 404, 5009, "There is no such path", "", nil)

@@ -13,14 +13,15 @@ import (
 	"weida/internal/lists"
 )
 
-// WithoutRepeats keeps only the last manifest of each resource. It adds to that manifest the bindings of the earlier
-// ones that it would not remove. With keeps, it would remove none.
+// WithoutRepeats keeps only the last manifest of each queue, exchange and definition. It adds to that manifest the
+// bindings of the earlier ones that it would not remove. With keeps, it would remove none. Other kinds are sent each
+// time, because a client keeps the secrets that a later manifest leaves out.
 func WithoutRepeats(all []*adminclient.Manifest, keeps bool) []*adminclient.Manifest {
 	last := make(map[definitions.Place]*adminclient.Manifest)
 	for _, m := range all {
 		earlier := last[PlaceOf(m)]
 		last[PlaceOf(m)] = m
-		if earlier == nil {
+		if earlier == nil || !hasRoutes(m) {
 			continue
 		}
 		m.Version = cmp.Or(m.Version, earlier.Version)
@@ -37,7 +38,12 @@ func WithoutRepeats(all []*adminclient.Manifest, keeps bool) []*adminclient.Mani
 			m.Spec = adminclient.NewManifest(m.Kind, m.Name, spec).Spec
 		}
 	}
-	return lists.Filter(all, func(m *adminclient.Manifest) bool { return last[PlaceOf(m)] == m })
+	return lists.Filter(all, func(m *adminclient.Manifest) bool { return !hasRoutes(m) || last[PlaceOf(m)] == m })
+}
+
+// hasRoutes reports whether a manifest is of a kind that can lead messages somewhere.
+func hasRoutes(m *adminclient.Manifest) bool {
+	return m.Kind == control.KindDefinition || m.Kind == control.KindQueue || m.Kind == control.KindExchange
 }
 
 // inOrder divides the manifests into those that are sent before bindings are added, and those that are sent after that.
@@ -89,9 +95,7 @@ func harmfulPoliciesLast(ctx context.Context, a *adminclient.Client, early, late
 func countHarms(ctx context.Context, a *adminclient.Client, all []*adminclient.Manifest) (
 	map[*adminclient.Manifest]int, error,
 ) {
-	all = lists.Filter(all, func(m *adminclient.Manifest) bool {
-		return m.Kind == control.KindDefinition || m.Kind == control.KindQueue || m.Kind == control.KindExchange
-	})
+	all = lists.Filter(all, hasRoutes)
 	reviews, err := a.ReviewAll(ctx, lists.Map(all, func(m *adminclient.Manifest) *adminclient.Manifest {
 		spec, _ := splitBindings(m)
 		return spec

@@ -112,12 +112,13 @@ func (b *binder) reviewTogether(ctx context.Context, all []*adminclient.Manifest
 }
 
 // interact reports whether one manifest can change the harms of another. A policy gives values to queues and exchanges.
-// Clients share bindings, and can pass a secret on.
+// Clients share bindings, and can pass a secret on. A resource may be repeated.
 func interact(all []*adminclient.Manifest) bool {
 	count := func(kind control.Kind) int {
 		return lists.Count(all, func(m *adminclient.Manifest) bool { return m.Kind == kind })
 	}
-	return len(all) > 1 && (count(control.KindDefinition) > 0 || count(control.KindClient) > 1)
+	return len(all) > 1 && (count(control.KindDefinition) > 0 || count(control.KindClient) > 1 ||
+		len(RepeatWarnings(all)) > 0)
 }
 
 // specOf returns a manifest as the node takes it.
