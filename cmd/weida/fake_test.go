@@ -41,9 +41,14 @@ type fakeQueue struct {
 	Kind     control.Kind      `json:"kind"`
 	Metadata control.Metadata  `json:"metadata"`
 	Spec     control.QueueSpec `json:"spec"`
-	Status   control.Status    `json:"status"`
+	Status   fakeStatus        `json:"status"`
 	Live     *status.Live      `json:"live"`
 	Changed  *bool             `json:"changed,omitempty"`
+}
+
+type fakeStatus struct {
+	control.Status
+	Leader string `json:"leader"`
 }
 
 // startFake starts one and returns its address.
@@ -157,11 +162,12 @@ func (f *fakeAdmin) take(w http.ResponseWriter, name string, spec control.QueueS
 	case old == nil:
 		f.version++
 		old = &fakeQueue{Kind: control.KindQueue, Live: &status.Live{Leader: "n1", Term: 1}}
+		old.Status.Leader = old.Live.Leader
 		old.Metadata = control.Metadata{
 			Name: name, UID: f.version, Generation: 1, ResourceVersion: f.version,
 			CreationTimestamp: time.Now().UnixMilli(),
 		}
-		old.Status = control.Status{
+		old.Status.Status = control.Status{
 			ObservedGeneration: 1, Phase: control.Ready, Placement: []control.Replica{{Node: "4f1c", Disk: "9a02", Owner: true}},
 		}
 		f.queues[name] = old

@@ -87,6 +87,8 @@ func (s *scripted) serve(stream *quic.Stream) error {
 			answer = publishAnswer(f)
 		case *wire.OpenConsumer:
 			answer = &wire.Opened{Offer: wire.Stored(wire.Flushed), MessageMax: 1 << 20, Low: 1, Next: 1}
+		case *wire.WithdrawCredit:
+			answer = &wire.CreditWithdrawn{}
 		case *wire.Credit:
 			var frames []byte
 			for delivered < f.Limit && open < queue.RaisedUnsettledMax {
