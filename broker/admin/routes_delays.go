@@ -2,17 +2,33 @@ package admin
 
 import (
 	"context"
+	"net/http"
 	"slices"
 
 	"weida/broker/admin/httpapi"
 	"weida/broker/api/status"
 	"weida/broker/control"
+	"weida/broker/wire"
 	"weida/broker/wire/routing"
 )
 
 // The queue of a delayed exchange is in no list of queues. The exchange shows its state.
 
-var paramDelays = httpapi.Param{Name: "delays", Doc: "1 also lists the queues of delayed exchanges, as a backup needs"}
+var paramDelays = httpapi.Param{
+	Name: "delays",
+	Doc:  "1 also lists the queues of delayed exchanges, as a backup needs; with current=1, give 0 or 1 if there are any",
+}
+
+// refuseIncomplete refuses a current list of queues to a caller that may not know of the queues of delayed exchanges.
+// The backup of 0.7.0 asks for that list, and would report success without their messages.
+func refuseIncomplete(c *httpapi.Call, k *kind, list []control.Queue) error {
+	current, err := c.Flag(paramCurrent.Name)
+	if k == queues && current && !c.Given(paramDelays.Name) && slices.ContainsFunc(list, isDelayQueue) {
+		return httpapi.Refuse(http.StatusConflict, wire.NeedsUpgrade, "this list would lack the messages of delayed "+
+			"exchanges; use the command line of the nodes' release, or add delays=0 or delays=1 to the request")
+	}
+	return err
+}
 
 func isDelayQueue(q control.Queue) bool { return q.Spec.Delays }
 

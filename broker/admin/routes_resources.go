@@ -177,6 +177,8 @@ func (s *resourceRoutes) all(w http.ResponseWriter, c *httpapi.Call, k *kind) er
 		return err
 	} else if k == exchanges {
 		reg.Queues = whole.Queues
+	} else if err := refuseIncomplete(c, k, reg.Queues); err != nil {
+		return err
 	} else if !delays {
 		reg.Queues = withoutDelayQueues(reg.Queues)
 	}

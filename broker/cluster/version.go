@@ -49,7 +49,9 @@ func (k *versionKeeper) use(version uint32) bool {
 	if k.current.Swap(version) == 0 {
 		k.registry.AllowChanges()
 	}
-	if k.hold && version > control.MinClusterVersion {
+	if k.hold && version == control.MinClusterVersion {
+		k.dir.Log.Info("this node holds the cluster version", "version", version)
+	} else if k.hold {
 		k.dir.Log.Warn("the hold of the cluster version has no effect, because the version has risen already; the "+
 			"previous release cannot open this data", "version", version)
 	}

@@ -50,7 +50,7 @@ paths:
           type: string
       - name: delays
         in: query
-        description: 1 also lists the queues of delayed exchanges, as a backup needs
+        description: 1 also lists the queues of delayed exchanges, as a backup needs; with current=1, give 0 or 1 if there are any
         schema:
           type: string
       responses:

@@ -8,7 +8,6 @@ import (
 	"weida/broker/api/adminclient"
 	"weida/broker/api/wording"
 	"weida/broker/control"
-	"weida/broker/wire"
 	"weida/broker/wire/routing"
 	"weida/cmd/weida/internal/archive"
 )
@@ -21,10 +20,6 @@ func listWithDelays(ctx context.Context, a *adminclient.Client, k control.Kind, 
 ) {
 	o.Delays = k == control.KindQueue
 	items, _, err := a.ListWith(ctx, k, o)
-	if o.Delays && adminclient.HasCode(err, wire.BadRequest) { // a node of 0.7.0, whose cluster has no such queues
-		o.Delays = false
-		items, _, err = a.ListWith(ctx, k, o)
-	}
 	return items, err
 }
 

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"weida/broker/api/adminclient"
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
@@ -62,6 +63,27 @@ func TestRestoreKeepsTheMessagesOfADelayedExchange(t *testing.T) {
 		c.Until("the exchange is empty", func() bool { return c.Live(routing.DelayQueue("later")).Present() == 0 })
 		if free, rest := c.Live("free").In, c.Live("rest").In; free != 3 || rest != 0 {
 			t.Errorf("the queues have got %d and %d messages", free, rest)
+		}
+	})
+}
+
+// Queues sends the request with which the backup of 0.7.0 lists what it will copy.
+func TestListOfAnOlderBackupIsRefused(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		c := startWithAMessageIn(t, routing.DelayQueue("later"))
+		current := adminclient.ListOptions{Current: true}
+		if _, err := c.api.Queues(c.Ctx, current); !adminclient.HasCode(err, wire.NeedsUpgrade) {
+			t.Errorf("the list ends with %v", err)
+		}
+		items, _, err := c.api.ListWith(c.Ctx, control.KindQueue, current)
+		succeed(t, err)
+		var names []string
+		for _, it := range items {
+			names = append(names, it.Metadata.Name)
+		}
+		if !slices.Contains(names, "jobs") || slices.ContainsFunc(names, routing.IsDelayQueue) {
+			t.Errorf("this release lists %q", names)
 		}
 	})
 }
