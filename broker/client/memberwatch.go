@@ -32,8 +32,8 @@ func (c *Client) startLearning(ctx context.Context, l *link) {
 	c.open.Go(c.stayConnected)
 }
 
-// watchMembers learns from l's node until the connection ends. It stops at any other frame, such as the error of an
-// older node. Its stream is one of the spare slots, and does not keep a retired link open.
+// watchMembers learns from l's node until the connection ends. It stops at any other frame, such as an error.
+// Its stream is one of the spare slots, and does not keep a retired link open.
 func (c *Client) watchMembers(l *link) {
 	defer l.markListed()
 	stream, err := l.conn.OpenStreamSync(c.ctx)

@@ -133,7 +133,7 @@ var askOwner = nodeFunc("owner", func(o *Node, _ context.Context, owner control.
 // ownerStateOf interprets the result of askOwner.
 func ownerStateOf(answer amqp.OwnerState, err error) amqp.OwnerState {
 	if _, refused := errors.AsType[*peer.StreamRefusedError](err); refused {
-		return amqp.OwnerConnected // an older node does not know the question
+		return amqp.OwnerConnected // a node that refuses the call is alive
 	}
 	if err != nil { // the call can fail before the link is reported as down
 		return amqp.OwnerUnknown

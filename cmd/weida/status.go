@@ -268,9 +268,6 @@ func otherCauses(c *status.ClusterStatus) string {
 
 // writeVersion shows the cluster version and the nodes that hold it back.
 func writeVersion(b *bytes.Buffer, v *status.ClusterVersion) {
-	if v.Current == 0 {
-		return // a node of version 1 answered
-	}
 	fmt.Fprintf(b, "cluster version %d", v.Current)
 	for i, h := range v.HeldBackBy {
 		if i == 0 {

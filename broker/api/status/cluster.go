@@ -92,48 +92,6 @@ func (c *Cluster) live(number uint64) *MemberLive {
 	return l
 }
 
-// ClusterVersion says which formats the nodes use with each other, and what keeps that version from rising.
-type ClusterVersion struct {
-	Current uint32 `json:"current"`
-	Target  uint32 `json:"target"` // the highest version that the answering node supports
-	// HeldBackBy are the nodes that hold the version, or are not known to support Target. It is empty once Current has
-	// reached Target.
-	HeldBackBy []VersionHold `json:"heldBackBy"`
-	// LateHolds names the nodes whose hold has no effect, because the version is above it.
-	LateHolds []string `json:"lateHolds,omitempty"`
-}
-
-// VersionHold is a node that keeps the cluster version from rising.
-type VersionHold struct {
-	Node string `json:"node"`
-	Why  string `json:"why"`
-}
-
-// clusterVersion compares the cluster version with the version that each node supports.
-func (c *Cluster) clusterVersion() ClusterVersion {
-	v := ClusterVersion{
-		Current: max(c.Registry.ClusterVersion, control.FirstClusterVersion), Target: control.MaxClusterVersion,
-		HeldBackBy: []VersionHold{},
-	}
-	for i := range c.Registry.Nodes {
-		n := &c.Registry.Nodes[i]
-		switch f := c.factsOf(n.Number()); {
-		case f != nil && f.HoldVersion != 0 && f.HoldVersion < v.Current:
-			v.LateHolds = append(v.LateHolds, n.Metadata.Name)
-		case v.Current >= v.Target:
-		case f == nil || f.Why != "":
-			v.HeldBackBy = append(v.HeldBackBy, VersionHold{n.Metadata.Name, "does not answer"})
-		case f.MaxClusterVersion < v.Target:
-			why := fmt.Sprintf("supports only version %d", max(f.MaxClusterVersion, control.FirstClusterVersion))
-			v.HeldBackBy = append(v.HeldBackBy, VersionHold{n.Metadata.Name, why})
-		case f.HoldVersion != 0 && f.HoldVersion < v.Target:
-			why := fmt.Sprintf("WEIDA_HOLD_VERSION=%d", f.HoldVersion)
-			v.HeldBackBy = append(v.HeldBackBy, VersionHold{n.Metadata.Name, why})
-		}
-	}
-	return v
-}
-
 func (c *Cluster) factsOf(node uint64) *Facts {
 	return lists.Find(c.Facts, func(f *Facts) bool { return f.Node == node })
 }

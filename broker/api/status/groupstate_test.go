@@ -441,18 +441,9 @@ func TestRemedyAfterLostDisks(t *testing.T) {
 		},
 		{"one is down", func(c *fixture) { c.Down(3) }, "queue/a", "2 of 3 voters are in sync", "restart or reconnect"},
 		{"two are down", twoDown, "queue/a", "1 of 3 voters answer", "`weida quorum recover --config FILE`"},
-		{
-			"the cluster is old",
-			func(c *fixture) {
-				c.Unreplicate("old")
-				c.Registry.ClusterVersion = control.OperationsVersion - 1
-			},
-			"queue/a", "that disk is gone", "`weida quorum recover --config FILE`",
-		},
 		{"two are down", twoDown, ControlName, "1 of 3 voters answer", "`weida quorum recover --config FILE`"},
 	} {
 		c := statustest.New(3)
-		c.Registry.ClusterVersion = control.OperationsVersion
 		row.change(c)
 		if g := c.Group(row.group); !strings.Contains(g.Why, row.why) || !strings.Contains(g.Remedy, row.remedy) {
 			t.Errorf("%s: %s: %q, %q", row.name, row.group, g.Why, g.Remedy)

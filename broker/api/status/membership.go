@@ -102,7 +102,7 @@ func CheckLeaving(c *Cluster, m control.Mutation, dry bool) (Verdict, error) {
 		return v, unsafe("the node has the only copy of %s; needed: "+
 			"`weida node drain %s`, and wait until it has none", firstOf(v.Pauses[0], len(v.Pauses), "queue"), n.Metadata.Name)
 	}
-	return v, nil
+	return v, c.checkLastHold(n)
 }
 
 // CheckReplacing refuses a replacement that would give up data or a node that works. It needs no group's leader, so

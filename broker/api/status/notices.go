@@ -93,7 +93,7 @@ func (c *Cluster) notices() []Notice {
 		c.clockNotices(), c.historyNotices(), c.saturationNotices(), c.redoNotices(), pauseNotices(views),
 		leaderNotices(views),
 		c.quotaNotices(), c.overrunNotices(), c.routeGapNotices(),
-		c.tokenNotices())...)
+		c.tokenNotices(), c.holdNotices(), c.delayQueueNotices())...)
 }
 
 // unmetNotices lists the queues that keep their replicas because their latest spec cannot be met.

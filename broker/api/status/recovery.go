@@ -91,7 +91,7 @@ const recoverOffline = "stop the survivors and run `weida quorum recover --confi
 // accepts.
 func (c *Cluster) recovery(v *view) string {
 	switch {
-	case v.queue == nil || c.controlLost() || c.Registry.ClusterVersion < control.OperationsVersion:
+	case v.queue == nil || c.controlLost():
 		return recoverOffline
 	case v.queue.Status.ObservedGeneration == 0:
 		return "wait: the queue was never ready, and is placed again by itself"
@@ -132,9 +132,6 @@ func (c *Cluster) recoverable(group string) (*control.Queue, error) {
 		return nil, refuse(wire.NoSuchResource, "Group %q", Clip(group))
 	case c.controlLeaderless():
 		return nil, unsafe("the control group has no leader; if its majority is lost too, %s", recoverOffline)
-	case c.Registry.ClusterVersion < control.OperationsVersion:
-		return nil, unsafe("a running cluster recovers a queue from cluster version %d on, and this one has "+
-			"version %d; %s", control.OperationsVersion, c.Registry.ClusterVersion, recoverOffline)
 	case c.Registry.Queues[i].Metadata.DeletionTimestamp != 0:
 		return nil, unsafe("the queue is being deleted, which needs no majority")
 	case c.Registry.Queues[i].Status.ObservedGeneration == 0:

@@ -31,8 +31,7 @@ type Refusal struct {
 	Harms []Harm `json:"harms,omitempty"` // of wire.NeedsConsent
 }
 
-// Cause tells apart refusals that have the same code and call for different reactions. Most refusals have none, and a
-// node of an earlier release sends none.
+// Cause tells apart refusals that have the same code and call for different reactions. Most refusals have none.
 type Cause string
 
 // The causes.
@@ -49,7 +48,7 @@ const (
 )
 
 // CauseOf returns the cause of the registry's refusal of a mutation, or "". The cause is derived, because the refusal
-// may come from a leader of an earlier release.
+// does not carry one.
 func CauseOf(m control.Mutation, e *control.Error) Cause {
 	switch {
 	case e.Reason == control.Conflict && m.Expected != nil:

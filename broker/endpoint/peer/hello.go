@@ -96,7 +96,7 @@ func (l *Links) ownHello(k *link, attempt uint64, s endpoint.Share) hello {
 	h := hello{
 		cluster: l.o.Cluster, from: l.o.Node, to: k.id, process: process{l.o.Disk, l.o.Incarnation, l.o.Nonce},
 		attempt: attempt, streams: uint32(s.Streams), window: uint32(s.Window), known: k.known(),
-		features: ownFeatures&^l.o.hooks.lacks | l.o.hooks.adds,
+		features: ownFeatures &^ l.o.hooks.lacks,
 	}
 	if l.o.Holds {
 		h.features |= featureHold

@@ -104,8 +104,6 @@ type hooks struct {
 	shardStream func(nth int)
 	// lacks holds the features that the hello leaves out, like that of an earlier release.
 	lacks features
-	// adds holds the features that the hello offers although this node has none of them.
-	adds features
 	// parsed is called after an exchange is read, before its frames are delivered.
 	parsed func()
 	// groups replaces groupsMax, unless zero.

@@ -26,12 +26,6 @@ const (
 	answerTimeout = 5 * time.Second
 )
 
-// bulkMark takes the place of a head's length in an earlier release's request for a bulk connection. A node offers
-// none. It resets such a stream, after which the sender goes on with the payload connection.
-const bulkMark = 0xfffe
-
-var errBulk = errors.New("peer: a request for a bulk connection")
-
 // outgoing implements raftstore.Stream.
 type outgoing struct {
 	p         *pair
@@ -203,9 +197,6 @@ func readStreamHead(s *quic.Stream) ([]byte, error) {
 		return nil, cutShort(err)
 	}
 	n := int(be.Uint16(size[:]))
-	if n == bulkMark {
-		return nil, errBulk
-	}
 	if n == callMark {
 		return nil, errCall // the deadline stays in force for the request
 	}

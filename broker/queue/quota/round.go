@@ -30,7 +30,7 @@ type Size struct {
 	Cuts     bool   `json:"x,omitzero"` // it deletes old messages for new ones
 	// Average is the size of its messages, if it cuts them by their number.
 	Average int64 `json:"a,omitzero"`
-	// Unsettled estimates the part of Bytes that its consumers have. A node of version 10 leaves it out.
+	// Unsettled estimates the part of Bytes that its consumers have.
 	Unsettled int64 `json:"o,omitzero"`
 }
 
@@ -39,7 +39,7 @@ type Report struct {
 	Sizes []Size `json:"sizes"`
 	// Pending has the charges that the node has not released, by the uid of their quota.
 	Pending map[uint64]int64 `json:"pending,omitempty"`
-	// Borrowed has the debt that the node has added since its start, likewise. A node of version 10 leaves it out.
+	// Borrowed has the debt that the node has added since its start, likewise.
 	Borrowed map[uint64]int64 `json:"borrowed,omitempty"`
 
 	node uint64 // that has answered

@@ -61,8 +61,8 @@ func newMeter(node Node) *meter {
 	return &meter{node: node, surveying: make(chan struct{}, 1), samples: make(map[uint64]*samples)}
 }
 
-// read returns a reading for each queue. needed says that the request fails without all counts. A leader of an
-// earlier release gives no earlier counts. read may then take two samples, because a missing rate would be taken for 0.
+// read returns a reading for each queue. needed says that the request fails without all counts. A new leader has
+// measured no rate yet. read may then take two samples, because a missing rate would be taken for 0.
 func (m *meter) read(ctx context.Context, queues []*control.Queue, needed bool) []reading {
 	list := make([]reading, len(queues))
 	m.count(ctx, queues, list, needed)

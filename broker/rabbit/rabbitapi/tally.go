@@ -15,7 +15,7 @@ const deletedMax = 10_000
 // passed counts the messages that have passed through one or more queues.
 type passed struct{ published, delivered, acked uint64 }
 
-// passedOf also takes the counts of an earlier release, which has only those of the deliveries that have ended.
+// passedOf counts at least the deliveries that have ended. A replica that has started from a snapshot may report fewer.
 func passedOf(c *status.QueueCounts) passed {
 	return passed{c.In + c.Refused, max(c.Delivered, c.Accepted+c.Failed), c.Accepted}
 }

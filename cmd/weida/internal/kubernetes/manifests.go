@@ -177,7 +177,7 @@ func (r *Release) checkHarm(ctx context.Context, api *adminclient.Client, all []
 		}
 		now, err := api.Get(ctx, m.Kind, m.Name)
 		refused, ok := errors.AsType[*adminclient.Error](err)
-		missing := ok && refused.Status == http.StatusNotFound // an earlier release may lack the kind
+		missing := ok && refused.Status == http.StatusNotFound
 		if err != nil && !missing {
 			return err
 		}
