@@ -4,10 +4,8 @@ import (
 	"bufio"
 	"errors"
 	"io"
-	"math"
 
 	"weida/broker/wire"
-	"weida/fsync"
 )
 
 // line is one line of a file: its bytes are [start, end), without the newline; the next begins at next.
@@ -20,10 +18,6 @@ type line struct {
 type lines struct {
 	at int64
 	r  *bufio.Reader
-}
-
-func newLines(f fsync.File, at int64) *lines {
-	return linesFrom(io.NewSectionReader(f, at, math.MaxInt64-at), at)
 }
 
 // linesFrom reads lines from r, which starts at position at of the file.

@@ -169,9 +169,6 @@ func (s *sink) begin(st *state) error {
 		return s.cut()
 	}
 	s.end, s.settled, s.st.End = size, size, size
-	if err := s.checkLastLine(size); err != nil {
-		return err
-	}
 	if size > 0 { // another program wrote it, and the state must not cover bytes that a power cut can lose
 		if err := s.f.Sync(); err != nil {
 			return err
@@ -180,7 +177,8 @@ func (s *sink) begin(st *state) error {
 	if err := s.syncDir(); err != nil { // log rotation may have just created the file
 		return err
 	}
-	return s.c.save(s.at, s.f, &s.st) // the existing content is never truncated
+	// The existing content is never truncated, and it may be any that ends with a whole line.
+	return s.c.save(s.at, s.f, &s.st, size, func() error { return s.checkLastLine(size) })
 }
 
 // checkLastLine refuses a file whose last line is unfinished, because the first message would continue it.
@@ -314,11 +312,7 @@ func (s *sink) flush(batch []record, end int64) error {
 	if err := s.f.Sync(); err != nil { // the next attempt truncates at st.End and writes the records again
 		return err
 	}
-	if err := verifyRecords(s.c.o.Files, s.at.file, &s.st, batch); err != nil {
-		return err
-	}
-	s.st.End = end
-	return s.c.save(s.at, s.f, &s.st)
+	return s.c.save(s.at, s.f, &s.st, end, func() error { return verifyRecords(s.c.o.Files, s.at.file, &s.st, batch) })
 }
 
 // accept flushes the records before end, and accepts their messages.

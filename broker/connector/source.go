@@ -151,8 +151,7 @@ func (s *source) begin(ctx context.Context, st *state) error {
 	if s.line == s.st.Lines {
 		return nil
 	}
-	s.st.Lines, s.st.End = s.line, s.pos
-	return s.c.save(s.at, s.f, &s.st)
+	return s.saveAt(s.line, s.pos)
 }
 
 // beginAtEnd skips the existing lines, and records that for all later attempts.
@@ -160,8 +159,8 @@ func (s *source) beginAtEnd(ctx context.Context) error {
 	if err := s.skip(ctx, math.MaxUint64); !errors.Is(err, io.EOF) {
 		return err
 	}
-	s.st = state{Base: s.line, BaseEnd: s.pos, Lines: s.line, End: s.pos}
-	return s.c.save(s.at, s.f, &s.st)
+	s.st = state{Base: s.line, BaseEnd: s.pos}
+	return s.saveAt(s.line, s.pos)
 }
 
 // skipToStart skips the lines before policy.startAt, and records that for all later attempts.
@@ -172,13 +171,16 @@ func (s *source) skipToStart(ctx context.Context) error {
 	} else if err != nil {
 		return err
 	}
-	s.st = state{Base: s.line, BaseEnd: s.pos, Lines: s.line, End: s.pos}
-	return s.c.save(s.at, s.f, &s.st)
+	s.st = state{Base: s.line, BaseEnd: s.pos}
+	return s.saveAt(s.line, s.pos)
 }
 
 // skip reads past the lines up to last. It returns io.EOF if the file has fewer complete lines.
 func (s *source) skip(ctx context.Context, last uint64) error {
-	l := newLines(s.f, s.pos)
+	l, err := s.read()
+	if err != nil {
+		return err
+	}
 	for s.line < last {
 		ln, err := l.next()
 		if err == nil {
@@ -190,6 +192,15 @@ func (s *source) skip(ctx context.Context, last uint64) error {
 		s.line, s.pos = s.line+1, ln.next
 	}
 	return nil
+}
+
+// read returns the lines from s.pos on. They end with a *ChangedError if the file is rewritten.
+func (s *source) read() (*lines, error) {
+	r, err := newTailReader(s.f, s.pos, &s.tail)
+	if err != nil {
+		return nil, err
+	}
+	return linesFrom(r, s.pos), s.st.checkFile(s.at.file, s.f) // checked second, so the reader's tail is from this file
 }
 
 func (s *source) tooFew() error {
@@ -222,14 +233,11 @@ func (s *source) sendToEnd(ctx context.Context) error {
 	if err := s.checkLineStart(); err != nil {
 		return err
 	}
-	r, err := newTailReader(s.f, s.pos, &s.tail)
+	l, err := s.read()
 	if err != nil {
 		return err
 	}
-	if err := s.st.checkFile(s.at.file, s.f); err != nil { // checked second, so the reader's tail is from this file
-		return err
-	}
-	for l := linesFrom(r, s.pos); ; {
+	for {
 		ln, err := l.next()
 		last := errors.Is(err, io.EOF)
 		if err != nil && !last {
@@ -315,11 +323,18 @@ func (s *source) save() error {
 	if lines == s.st.Lines {
 		return nil
 	}
-	if err := s.tail.check(s.f); err != nil { // the state must not take its anchor from another file's content
+	return s.saveAt(lines, end)
+}
+
+// saveAt records a number of lines, and the position after them.
+func (s *source) saveAt(lines uint64, end int64) error {
+	next := s.st
+	next.Lines = lines
+	if err := s.c.save(s.at, s.f, &next, end, func() error { return s.tail.check(s.f) }); err != nil {
 		return err
 	}
-	s.st.Lines, s.st.End = lines, end
-	return s.c.save(s.at, s.f, &s.st)
+	s.st = next
+	return nil
 }
 
 // awaitGrowth waits until there is more to read. Lines that were written just before the file lost its name are read

@@ -1,6 +1,7 @@
 package connector
 
 import (
+	"cmp"
 	"bytes"
 	"encoding/hex"
 	"encoding/json"
@@ -64,13 +65,18 @@ func (c *file) load(at place) (*state, error) {
 	return st, nil
 }
 
-// save replaces the state file. f is the connector's file.
-func (c *file) save(at place, f fsync.File, st *state) error {
-	sum, err := anchor(f, st.End)
-	if err != nil {
+// save records that the connector has reached the position end of its file f, and replaces the state file.
+//
+// check returns an error if f no longer has what the connector has read or written. It runs after the anchor is read.
+// In the other order, a rewrite between the two would give the state the anchor of another file.
+func (c *file) save(at place, f fsync.File, st *state, end int64, check func() error) error {
+	sum, err := anchor(f, end)
+	if err := cmp.Or(check(), err); err != nil {
 		return err
 	}
-	st.Version, st.Anchor = stateVersion, sum
+	st.Version = stateVersion
+	st.End = end
+	st.Anchor = sum
 	b, err := json.Marshal(st)
 	if err != nil {
 		return err

@@ -1,7 +1,9 @@
 package connectortest_test
 
 import (
+	"fmt"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -166,7 +168,10 @@ func TestSourceNoticesTruncationBetweenReads(t *testing.T) {
 		before, after := strings.Repeat("a", 9999), strings.Repeat("b", 7776)
 		r.write("f", strings.Repeat(before+"\n", 20))
 		o := r.options(sourceSpec())
-		o.Files = &rewritten{FS: fsync.OS(), rewrite: func() { r.write("f", strings.Repeat(after+"\n", 40)) }}
+		o.Files = &rewritten{
+			FS: fsync.OS(), rewrite: func() { r.write("f", strings.Repeat(after+"\n", 40)) },
+			isDue: func(end int64) bool { return end > 100_000 },
+		}
 		u := r.run(o)
 		u.until("stopped", func(s connector.Status) bool { return s.Phase == control.Degraded || s.Position >= 20 })
 		u.stop()
@@ -179,9 +184,36 @@ func TestSourceNoticesTruncationBetweenReads(t *testing.T) {
 	})
 }
 
-// rewritten is a file system that calls rewrite once, before the first read that goes beyond 100,000 bytes.
+// Another program rewrites a source's file before any one of its reads. The queue never gets lines of both contents.
+func TestSourceNoticesRewriteBeforeAnyRead(t *testing.T) {
+	const before, after = "one\ntwo\nthree\n", "ONE\nTWO\nTHREE\nFOUR\n"
+	for nth := 1; nth <= 20; nth++ {
+		virtual.Run(t, fmt.Sprint(nth), func(t *testing.T) {
+			r := newRig(t)
+			r.write("f", before)
+			o, reads := r.options(sourceSpec()), 0
+			o.Files = &rewritten{
+				FS: fsync.OS(), rewrite: func() { r.write("f", after) },
+				isDue: func(int64) bool { reads++; return reads == nth },
+			}
+			u := r.run(o)
+			u.until("stopped", func(s connector.Status) bool { return s.Reason == "FileChanged" || s.Position == 4 })
+			u.stop()
+			got := ""
+			for _, m := range r.inQueue() {
+				got += m.body + "\n"
+			}
+			if got != after && !strings.HasPrefix(before, got) {
+				t.Errorf("the queue has %q", got)
+			}
+		})
+	}
+}
+
+// rewritten is a file system that calls rewrite once, before the first read of the file "f" for whose end isDue holds.
 type rewritten struct {
 	fsync.FS
+	isDue   func(end int64) bool
 	rewrite func()
 }
 
@@ -192,14 +224,14 @@ type rewrittenFile struct {
 
 func (d *rewritten) Open(name string, access fsync.Access) (fsync.File, error) {
 	f, err := d.FS.Open(name, access)
-	if err != nil {
-		return nil, err
+	if err != nil || filepath.Base(name) != "f" {
+		return f, err
 	}
 	return rewrittenFile{f, d}, nil
 }
 
 func (f rewrittenFile) ReadAt(p []byte, off int64) (int, error) {
-	if off+int64(len(p)) > 100_000 && f.disk.rewrite != nil {
+	if f.disk.rewrite != nil && f.disk.isDue(off+int64(len(p))) {
 		f.disk.rewrite()
 		f.disk.rewrite = nil
 	}
