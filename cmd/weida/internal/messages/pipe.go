@@ -89,10 +89,7 @@ func afterStop(stopped context.Context) func() bool {
 // soon as it has taken them. It returns errUnread once giveUp is true.
 func (o *subOutput) awaitTaken(end int64, mayClose bool, giveUp func() bool) error {
 	for pause := pipePoll / 32; o.taken.Load() < end; pause = min(2*pause, pipePoll) {
-		written := o.written.Load() // a write in between only makes the result smaller
-		state := stateOfPipe(o.pipe)
-		taken := max(written-state.unread, o.taken.Load())
-		o.taken.Store(taken)
+		taken, state := o.measureTaken()
 		switch {
 		case state.broken && (taken < end || !mayClose):
 			return errBrokenPipe
@@ -104,6 +101,23 @@ func (o *subOutput) awaitTaken(end int64, mayClose bool, giveUp func() bool) err
 		}
 	}
 	return nil
+}
+
+// measureTaken updates taken from the state of the pipe. The result may be too small, unless the pipe is broken.
+func (o *subOutput) measureTaken() (int64, pipeState) {
+	written := o.written.Load() // a write in between only makes the result smaller
+	state := stateOfPipe(o.pipe)
+	if state.broken { // no later write succeeds, but the last one may not be counted yet
+		o.writing.Lock()
+		written = o.written.Load()
+		o.writing.Unlock()
+	}
+	for {
+		before := o.taken.Load()
+		if taken := max(written-state.unread, before); o.taken.CompareAndSwap(before, taken) {
+			return taken, state
+		}
+	}
 }
 
 // fitPipe sizes the pipe for the next message. A pipe of one page is full until it is empty, so the system then wakes

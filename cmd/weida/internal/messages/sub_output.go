@@ -8,12 +8,12 @@ import (
 	"io"
 	"math"
 	"os"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
 
 	"weida/broker/client"
-	"weida/cmd/weida/internal/exit"
 )
 
 const (
@@ -29,8 +29,10 @@ type subOutput struct {
 	*bufio.Writer
 	to       io.Writer
 	stopped  context.Context
-	written  atomic.Int64 // bytes that have or may have reached the reader
-	taken    atomic.Int64 // of those, the bytes that have left a pipe
+	writing  sync.Mutex   // held from the start of a write until written counts it
+	written  atomic.Int64 // bytes whose write has ended
+	unsure   atomic.Int64 // further bytes, whose write was given up; they may have reached the reader
+	taken    atomic.Int64 // of those written, the bytes that have left a pipe
 	pipe     *os.File     // nil unless taken is kept
 	pipeSize int          // as fitPipe has set it
 	overdue  func() bool  // see afterStop
@@ -55,6 +57,8 @@ type writerFunc func([]byte) (int, error)
 func (f writerFunc) Write(b []byte) (int, error) { return f(b) }
 
 func (o *subOutput) write(b []byte) (int, error) {
+	o.writing.Lock()
+	defer o.writing.Unlock()
 	var n int
 	done := make(chan error, 1)
 	go func() {
@@ -69,13 +73,13 @@ func (o *subOutput) write(b []byte) (int, error) {
 		select {
 		case err = <-done:
 		case <-time.After(outputTimeout): // the bufio.Writer does not use b after an error
-			o.written.Add(int64(len(b)))
+			o.unsure.Add(int64(len(b)))
 			return 0, fmt.Errorf("standard output was not read for %v after the signal, so it is incomplete", outputTimeout)
 		}
 	}
 	o.written.Add(int64(n))
 	if errors.Is(err, syscall.EPIPE) {
-		err = exit.Silent(statusBrokenPipe)
+		err = errBrokenPipe
 	}
 	return n, err
 }
@@ -106,7 +110,7 @@ func (o *subOutput) forgetSeen(seen int64) {
 
 // withdrawUnseen withdraws the deliveries of which no byte was written, or has left a pipe that is now closed.
 func (o *subOutput) withdrawUnseen(ctx context.Context) {
-	seen := o.written.Load()
+	seen := o.written.Load() + o.unsure.Load()
 	if o.pipe != nil {
 		if state := stateOfPipe(o.pipe); state.broken {
 			seen = max(seen-state.unread, o.taken.Load())

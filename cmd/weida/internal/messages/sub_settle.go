@@ -19,7 +19,8 @@ type settleLoop struct {
 	out    *bufio.Writer
 	settle settler
 	sync   func() error // makes flushed output durable; nil if not needed
-	// For a pipe, size returns the bytes of output so far, and awaitTaken waits until an output has left it.
+	// For a pipe, size returns the bytes of output so far, and awaitTaken waits until an output has left it. Otherwise
+	// awaitTaken is nil.
 	size       func() int64
 	awaitTaken func(output) error
 	failed     func() // called after an error, to end the wait for deliveries
@@ -46,7 +47,6 @@ const unflushedMax = 256
 func newSettleLoop(ctx context.Context, out *bufio.Writer, settle settler, syncOutput func() error) *settleLoop {
 	t := &settleLoop{ctx: ctx, out: out, settle: settle, sync: syncOutput}
 	t.size = func() int64 { return 0 }
-	t.awaitTaken = func(output) error { return nil }
 	t.failed = func() {}
 	t.moved = sync.NewCond(&t.mu)
 	t.ended.Go(t.run)
@@ -97,7 +97,10 @@ func (t *settleLoop) run() {
 			}
 		}
 		for _, o := range batch {
-			err := t.awaitTaken(o)
+			var err error
+			if t.awaitTaken != nil {
+				err = t.awaitTaken(o)
+			}
 			if err == nil {
 				err = t.settle(o.delivery, t.ctx)
 			}
@@ -122,12 +125,16 @@ func (t *settleLoop) flush() []output {
 	t.printed = nil
 	t.moved.Broadcast()
 	// Deliveries printed completely before a failure are still settled. Later ones stay in the queue.
-	if err := t.out.Flush(); err != nil {
-		t.err = cmp.Or(t.err, err)
-		t.failed()
-		return nil
+	err := t.out.Flush()
+	if err == nil {
+		return batch
 	}
-	return batch
+	t.err = cmp.Or(t.err, err)
+	t.failed()
+	if t.awaitTaken != nil && errors.Is(err, errBrokenPipe) { // the reader may have taken the batch before it ended
+		return batch
+	}
+	return nil
 }
 
 func (t *settleLoop) fail(err error) {
