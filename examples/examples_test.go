@@ -123,10 +123,10 @@ func TestProgramsRun(t *testing.T) {
 	for name := range programs {
 		must(t, os.CopyFS(filepath.Join(outside.dir, name), os.DirFS(name)))
 	}
-	must(t, os.WriteFile(filepath.Join(outside.dir, "go.sum"), []byte(read(t, "../go.sum")), 0o600))
 	outside.run("go", "mod", "init", "example.com/shop")
-	outside.run("go", "mod", "edit", "-require", "weida@v0.0.0", "-replace", "weida="+root)
-	outside.run("go", "build", "-mod=mod", "-buildvcs=false", "-o", dir, "./...")
+	// A workspace shares the build cache with this module. A requirement would compile all of weida again.
+	outside.run("go", "work", "init", ".", root)
+	outside.run("go", "build", "-buildvcs=false", "-o", dir, "./...")
 	runPrograms(t, dir)
 
 	s := shell{t: t, dir: dir, env: []string{"WEIDA_ALLOW_VOLATILE_DATA=true"}} // the directory may be in memory
