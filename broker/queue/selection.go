@@ -11,7 +11,7 @@ type Selection struct {
 	Offsets Offsets // at most MoveMax
 	// Term is a term in which the operator has seen the offsets. A later data-loss event may have reused them.
 	Term uint64
-	// Groups has the hashes of the groups of the blocked messages. 0 stands for every group.
+	// Groups has the hashes of the groups of the messages that may be blocked. 0 stands for every group.
 	Groups []uint64
 	// SkipGone and SkipHeld leave such messages out. Without them, the command changes nothing.
 	SkipGone, SkipHeld bool

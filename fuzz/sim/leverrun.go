@@ -96,6 +96,8 @@ func (c *cluster) drawSelection(r *replica) *queue.Selection {
 
 func (c *cluster) removeSome(t *task) {
 	x := c.drawSelection(t.r)
-	_, _ = t.r.queue.Select(x) // it sets the groups; the queue makes the decision
+	if _, err := t.r.queue.Select(x); err != nil { // the queue makes the decision all the same
+		x.Groups = []uint64{0} // Select has not found them all
+	}
 	_, _ = t.Ask(t.ctx, queue.Command{Kind: queue.Remove, Selection: x})
 }

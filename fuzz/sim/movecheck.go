@@ -146,6 +146,25 @@ func (m *model) copied(t *tracked) {
 	m.copies[t.m.origin] = true
 }
 
+// moverRegistered checks the copies that a mover learns of by its registration. That entry is flushed after theirs, so
+// it confirms them, and the mover may end their move without another answer.
+func (k *checker) moverRegistered(r *replica, to mover.Target, next uint64) {
+	if k.outdated(r) {
+		return
+	}
+	stored := k.ledger(r.id).stored
+	for _, offset := range sortedKeys(stored) {
+		s := stored[offset]
+		if o := s.m.origin; o != nil && s.m.producer == to.Producer && s.m.seq < next && !o.copyEvidence.Covers(to.Want) {
+			k.oracle.prove(r, claim{
+				what: "registration after " + s.m.String(), disks: int(to.Want.Replicas), entry: s.entry,
+				flushed: to.Want.Persistence == wire.Flushed,
+			})
+			o.copyEvidence = wire.Evidence(to.Want)
+		}
+	}
+}
+
 // moved checks a message that leaves after its moves. A target must have confirmed it, and Q8 has then checked
 // that evidence against the disks.
 func (m *model) moved(c *appliedCommand, t *tracked) {

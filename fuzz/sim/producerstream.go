@@ -113,6 +113,9 @@ func (s *producerStream) register(suspend func(struct{}) bool) {
 			return
 		}
 	}
+	if mover, ok := s.client.(*moveStream); ok {
+		s.r.n.check.moverRegistered(s.r, mover.to, next)
+	}
 	offer := s.r.queue.Offer()
 	s.toClient(func() { s.client.opened(offer, next) })
 }

@@ -17,14 +17,18 @@ type Selected struct {
 
 // Select finds the messages of a selection, and sets its Groups. The error names the first message that refuses it.
 func (q *Queue) Select(x *queue.Selection) (s Selected, _ *wire.Error) {
-	v := q.View()
+	v, hasGroups := q.View(), q.Delivery().GroupConcurrency > 0
 	x.Groups = nil
 	for _, offset := range x.Offsets {
 		switch obstacle := v.Obstacle(offset, x.Term); {
 		case obstacle == 0:
 			m := v.Peek(offset, 1)[0]
-			if s.Messages = append(s.Messages, m); m.Blocked {
-				x.Groups = append(x.Groups, q.groupOf(m))
+			s.Messages = append(s.Messages, m)
+			// A message that was never delivered can become blocked before the command is applied, as at the end of a delay.
+			if m.Blocked || hasGroups && m.Attempt == 0 {
+				if hash := q.groupOf(m); hash != 0 || m.Blocked {
+					x.Groups = append(x.Groups, hash)
+				}
 			}
 		case !x.Skips(obstacle):
 			return Selected{}, q.SelectionError(queue.Effect{Reason: obstacle, Offset: offset})

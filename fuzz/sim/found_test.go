@@ -1,0 +1,23 @@
+package main
+
+import (
+	"testing"
+
+	"weida/fuzz/testbed/tier"
+)
+
+// Each of these seeds has a rare case that once broke a rule.
+func TestSeedsOfRareCases(t *testing.T) {
+	tier.Volume(t)
+	for _, c := range []struct {
+		what, run string
+		seed      uint64
+	}{
+		{"a selected message becomes blocked before its removal", "levers", 1047},
+		{"a target refuses the repeat of a copy that it has", "work", 1209},
+	} {
+		if out := runSeed(c.seed, kindsOf(c.run)[0].change); len(out.problems) > 0 {
+			t.Errorf("%s:\n%s", c.what, out.report(false))
+		}
+	}
+}
