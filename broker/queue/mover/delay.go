@@ -16,8 +16,8 @@ import (
 // stamp of its move says so. A dead letter cannot be refused: with an invalid delay it has none.
 
 // markWays marks the targets that a message reaches through a hash, or only through a delayed exchange that does not
-// hold it. A stream then gets the message at once.
-func (r *deadLetterRouter) markWays(s *control.State, m routing.Message, targets []deadLetterTarget) {
+// hold it. If an exchange holds it and has no queue yet, the message waits for that, also if it has another copy.
+func (r *deadLetterRouter) markWays(s *control.State, m routing.Message, route *deadLetterRoute) {
 	routes := control.RoutesOf(s)
 	exchange, exists := routes.Exchange(r.policy.DeadLetterExchange)
 	if !exists {
@@ -25,19 +25,43 @@ func (r *deadLetterRouter) markWays(s *control.State, m routing.Message, targets
 	}
 	reached, _ := routes.RouteMessage(nil, exchange, &m) // it has found the targets before
 	for _, to := range reached {
+		if to.Holds {
+			if _, hasQueue := s.DelayQueue(to.Name); !hasQueue {
+				route.why = failure(wire.NotOffered, "%s", control.NoDelayQueue(to.Name))
+			}
+		}
 		if !to.Delayed && !to.Hashed {
 			continue
 		}
-		if i := slices.IndexFunc(targets, func(t deadLetterTarget) bool { return t.Metadata.UID == to.UID }); i >= 0 {
-			targets[i].delayed = to.Delayed && !r.m.rules.holds && !targets[i].Spec.Stream
-			targets[i].hashed = to.Hashed
+		isTarget := func(t deadLetterTarget) bool { return t.Metadata.UID == to.UID }
+		if i := slices.IndexFunc(route.targets, isTarget); i >= 0 {
+			route.targets[i].behindDelay = to.Delayed && m.AsksDelay == nil && !r.stamp.Due
+			route.targets[i].hashed = to.Hashed
 		}
 	}
 }
 
-// isDelayed reports whether a dead message is delayed on its way to a target.
+// begunRoute returns the route of a message that has passed a delayed exchange before that could hold it, or nil. Such
+// a message goes on to its other targets directly. The exchange's queue would give each target another copy.
+func (r *deadLetterRouter) begunRoute(msg *queue.Message, keys routedBy, m routing.Message, held *deadLetterRoute,
+) *deadLetterRoute {
+	hasCopy := func(uid uint64) bool { return r.view.HasCopy(uid, msg.Offset) }
+	isHeld := func(t deadLetterTarget) bool { return t.Spec.Delays && hasCopy(t.Metadata.UID) }
+	if !slices.ContainsFunc(r.view.CopyTargets(), hasCopy) || slices.ContainsFunc(held.targets, isHeld) {
+		return nil
+	}
+	m.AsksDelay = nil
+	direct := r.lookUp(keys, m)
+	hasPassed := func(t deadLetterTarget) bool { return t.behindDelay && hasCopy(t.Metadata.UID) }
+	if !slices.ContainsFunc(direct.targets, hasPassed) {
+		return nil
+	}
+	return direct
+}
+
+// isDelayed reports whether a dead message is delayed on its way to a target. A stream gets it at once.
 func (m *Mover) isDelayed(msg *queue.Message, t *deadLetterTarget) bool {
-	if !t.delayed {
+	if !t.behindDelay || t.Spec.Stream {
 		return false
 	}
 	past, _ := m.pastOf(msg) // the move of an unreadable message fails

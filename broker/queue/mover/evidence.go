@@ -43,7 +43,7 @@ func (s sourceStrength) rate(target *control.Queue) deadLetterTarget {
 		return deadLetterTarget{Queue: *target, sufficient: true}
 	}
 	if target.Spec.Delays { // it has as many replicas as any queue has by default
-		return deadLetterTarget{Queue: *target, sufficient: true, delayed: true}
+		return deadLetterTarget{Queue: *target, sufficient: true, behindDelay: true}
 	}
 	optional := target.Spec.IsExclusive() && target.Spec.WeakerThan(*s.spec) != ""
 	enough := target.Spec.Replicas >= s.spec.Replicas && majority(voters(target)) >= majority(s.replicas)

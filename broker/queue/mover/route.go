@@ -1,6 +1,7 @@
 package mover
 
 import (
+	"cmp"
 	"math"
 	"slices"
 	"strings"
@@ -60,8 +61,8 @@ type deadLetterTarget struct {
 	optional bool
 	// replies says that the queue is a node's queue for direct reply-to.
 	replies bool
-	// delayed says that the message reaches the queue through a delayed exchange.
-	delayed bool
+	// behindDelay says that the queue is that of a delayed exchange, or that the message reaches it only through one.
+	behindDelay bool
 	// hashed says that it reaches the queue through an exchange that hashes.
 	hashed bool
 }
@@ -212,7 +213,11 @@ func (r *deadLetterRouter) routeHeaders(msg *queue.Message, keys routedBy) *dead
 	if err != nil {
 		return &deadLetterRoute{why: unreadable(msg.Offset, err)}
 	}
-	route := r.lookUp(keys, r.readable(msg, headers, &past))
+	readable := r.readable(msg, headers, &past)
+	route := r.lookUp(keys, readable)
+	if past.asksForDelay && readable.AsksDelay != nil {
+		route = cmp.Or(r.begunRoute(msg, keys, readable, route), route)
+	}
 	if route.why != nil && route.why.code == wire.UnknownQueue && !past.asksForDelay && !r.stamp.Due {
 		past.unrouted, past.routesVersion, past.exchange = route, r.routesVersion, r.policy.DeadLetterExchange
 		r.m.pasts.byOffset[msg.Offset] = past
@@ -265,7 +270,7 @@ func (r *deadLetterRouter) readRoute(m routing.Message) *deadLetterRoute {
 		route.why = r.checkPolicy(s)
 		if route.why == nil {
 			route.targets, route.why = r.allTargets(s, m)
-			r.markWays(s, m, route.targets)
+			r.markWays(s, m, route)
 			route.unmatched = route.why != nil && r.matchesNothing(s, m)
 			awaitOwner(s, route)
 			if r.replies {
