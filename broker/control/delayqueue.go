@@ -18,8 +18,8 @@ const (
 	delayReplicas = 3
 	// delayQueueExpiry is how long an empty delay queue waits for another exchange.
 	delayQueueExpiry = Duration(time.Minute)
-	// delayedNameMax limits the name of a delayed exchange, so that its queue has a valid one.
-	delayedNameMax = NameMax - len(routing.DelayQueuePrefix)
+	// DelayedNameMax limits the name of a delayed exchange, so that its queue has a valid one.
+	DelayedNameMax = NameMax - len(routing.DelayQueuePrefix)
 )
 
 func delayQueueSpec(exchange string) QueueSpec {
@@ -49,7 +49,9 @@ func (s *State) admitDelays(m *Mutation, old *Queue) *Error {
 		return nil
 	}
 	exchange, reserved := strings.CutPrefix(m.Name, routing.DelayQueuePrefix)
-	if !m.Queue.Delays && ((old != nil && !old.Spec.Delays) || !reserved || s.ClusterVersion() < feature.DelayQueues) {
+	// A queue of an earlier release keeps such a name, also when a restore creates it again.
+	isUsers := (old != nil && !old.Spec.Delays) || (old == nil && m.Queue.Restoring)
+	if !m.Queue.Delays && (isUsers || !reserved || s.ClusterVersion() < feature.DelayQueues) {
 		return nil
 	}
 	spec, want := m.Queue.WithDefaults(), delayQueueSpec(exchange)
@@ -66,12 +68,12 @@ func (s *State) admitDelays(m *Mutation, old *Queue) *Error {
 
 // admitDelayed refuses a new delayed exchange whose queue could have no name.
 func (s *State) admitDelayed(m *Mutation) *Error {
-	if m.Exchange == nil || !m.Exchange.Delayed || len(m.Name) <= delayedNameMax ||
+	if m.Exchange == nil || !m.Exchange.Delayed || len(m.Name) <= DelayedNameMax ||
 		s.exchanges.byName[m.Name] != nil || s.ClusterVersion() < feature.DelayQueues {
 		return nil
 	}
 	return invalid(KindExchange, m.Name, "metadata.name", "metadata.name has %d bytes: a delayed exchange may have %d",
-		len(m.Name), delayedNameMax)
+		len(m.Name), DelayedNameMax)
 }
 
 // deleteDelayQueue deletes the queue of an exchange that a mutation has deleted.
@@ -109,7 +111,7 @@ func (r *LeaderReconciler) delayQueues(s *State) outcome {
 	}
 	replicas := s.replicasOfDelayQueues()
 	for name, e := range s.exchanges.byName {
-		if e.Spec.Delayed && len(name) <= delayedNameMax && s.queues[routing.DelayQueue(name)] == nil {
+		if e.Spec.Delayed && len(name) <= DelayedNameMax && s.queues[routing.DelayQueue(name)] == nil {
 			spec := delayQueueSpec(name)
 			spec.Replicas = replicas
 			consider(Mutation{Verb: Create, Name: routing.DelayQueue(name), Queue: &spec})

@@ -2,33 +2,44 @@ package status
 
 import (
 	"fmt"
-	"slices"
-	"strings"
 
 	"weida/broker/control"
 	"weida/broker/control/feature"
 	"weida/broker/wire/routing"
 )
 
-// ReasonNameTaken is the reason of the notice about a delayed exchange whose queue cannot be created.
-const ReasonNameTaken = "NameTaken"
+// ReasonNoDelayQueue is the reason of the notice about a delayed exchange whose queue cannot be created.
+const ReasonNoDelayQueue = "NoDelayQueue"
 
-// delayQueueNotices lists the delayed exchanges whose queue's name belongs to a queue of a user. Only a queue that was
-// made before those names were reserved can have one.
+// delayQueueNotices lists the delayed exchanges for whose queue there is no name. Only the resources of an earlier
+// release can cause that.
 func (c *Cluster) delayQueueNotices() (list []Notice) {
+	taken := make(map[string]bool)
 	for i := range c.Registry.Queues {
-		q := &c.Registry.Queues[i]
-		exchange, reserved := strings.CutPrefix(q.Metadata.Name, routing.DelayQueuePrefix)
-		isBlocked := func(e control.Exchange) bool { return e.Metadata.Name == exchange && e.Spec.Delayed }
-		if reserved && !q.Spec.Delays && slices.ContainsFunc(c.Registry.Exchanges, isBlocked) {
-			list = append(list, Notice{
-				Object: "exchange/" + exchange, State: "blocked", Reason: ReasonNameTaken,
-				Message: fmt.Sprintf("from cluster version %d on it refuses delayed messages while the queue %q exists, "+
-					"because it needs that name; move the queue's messages, and delete it", feature.DelayQueues,
-					q.Metadata.Name),
-				Unhealthy: c.Registry.ClusterVersion >= feature.DelayQueues,
-			})
+		if q := &c.Registry.Queues[i]; routing.IsDelayQueue(q.Metadata.Name) && !q.Spec.Delays {
+			taken[q.Metadata.Name] = true
 		}
+	}
+	for i := range c.Registry.Exchanges {
+		e := &c.Registry.Exchanges[i]
+		var why string
+		switch name := e.Metadata.Name; {
+		case !e.Spec.Delayed:
+			continue
+		case len(name) > control.DelayedNameMax:
+			why = fmt.Sprintf("its name has more than %d bytes; use an exchange with a shorter name", control.DelayedNameMax)
+		case taken[routing.DelayQueue(name)]:
+			why = fmt.Sprintf("it needs the name of the queue %q; move that queue's messages, and delete it",
+				routing.DelayQueue(name))
+		default:
+			continue
+		}
+		list = append(list, Notice{
+			Object: "exchange/" + e.Metadata.Name, State: "blocked", Reason: ReasonNoDelayQueue,
+			Message: fmt.Sprintf("from cluster version %d on it refuses delayed messages, because %s", feature.DelayQueues,
+				why),
+			Unhealthy: c.Registry.ClusterVersion >= feature.DelayQueues,
+		})
 	}
 	return list
 }

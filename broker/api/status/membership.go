@@ -85,8 +85,11 @@ func CheckLeaving(c *Cluster, m control.Mutation, dry bool) (Verdict, error) {
 		return Verdict{}, noSuchNode(m.Name)
 	}
 	v := c.CanStop(n.Number())
-	if m.Verb == control.NodeDrain || dry {
+	if m.Verb == control.NodeDrain {
 		return v, nil
+	}
+	if err := c.checkLastHold(n); err != nil || dry {
+		return v, err
 	}
 	if !v.OK {
 		f := v.Findings[0]
@@ -102,7 +105,7 @@ func CheckLeaving(c *Cluster, m control.Mutation, dry bool) (Verdict, error) {
 		return v, unsafe("the node has the only copy of %s; needed: "+
 			"`weida node drain %s`, and wait until it has none", firstOf(v.Pauses[0], len(v.Pauses), "queue"), n.Metadata.Name)
 	}
-	return v, c.checkLastHold(n)
+	return v, nil
 }
 
 // CheckReplacing refuses a replacement that would give up data or a node that works. It needs no group's leader, so

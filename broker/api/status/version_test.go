@@ -48,9 +48,11 @@ func TestLastHolderIsNotRemoved(t *testing.T) {
 		"the other one is leaving": {otherLeaves, true},
 		"the version has risen":    {raised, false},
 	} {
-		_, err := CheckLeaving(&test.c.Cluster, control.Mutation{Verb: control.NodeRemove, Name: "n3"}, false)
-		if (err != nil) != test.refused || err != nil && !strings.Contains(err.Error(), "WEIDA_HOLD_VERSION=11") {
-			t.Errorf("%s: %v; want refused = %v", name, err, test.refused)
+		for _, dry := range []bool{false, true} {
+			_, err := CheckLeaving(&test.c.Cluster, control.Mutation{Verb: control.NodeRemove, Name: "n3"}, dry)
+			if (err != nil) != test.refused || err != nil && !strings.Contains(err.Error(), "WEIDA_HOLD_VERSION=11") {
+				t.Errorf("%s, dry = %v: %v; want refused = %v", name, dry, err, test.refused)
+			}
 		}
 	}
 }
@@ -71,23 +73,27 @@ func TestNoticeNamesTheNodesWithoutTheHold(t *testing.T) {
 	}
 }
 
-func TestNoticeOfATakenDelayQueueName(t *testing.T) {
+func TestNoticeOfADelayedExchangeWithoutAQueue(t *testing.T) {
 	c := held()
 	c.Registry.Queues[0].Metadata.Name = "amq.delayed:later"
-	if n, found := noticeWith(c, ReasonNameTaken); found {
+	if n, found := noticeWith(c, ReasonNoDelayQueue); found {
 		t.Errorf("without the exchange: %+v", n)
 	}
 	c.Registry.Exchanges = []control.Exchange{{Metadata: control.Metadata{Name: "later"}}}
 	c.Registry.Exchanges[0].Spec.Delayed = true
-	if n, _ := noticeWith(c, ReasonNameTaken); n.Object != "exchange/later" || n.Unhealthy {
+	if n, _ := noticeWith(c, ReasonNoDelayQueue); n.Object != "exchange/later" || n.Unhealthy {
 		t.Errorf("before the version rises: %+v", n)
 	}
 	c.Registry.ClusterVersion = control.MaxClusterVersion
-	if n, _ := noticeWith(c, ReasonNameTaken); !n.Unhealthy {
+	if n, _ := noticeWith(c, ReasonNoDelayQueue); !n.Unhealthy {
 		t.Errorf("after the version has risen: %+v", n)
 	}
 	c.Registry.Queues[0].Spec.Delays = true
-	if n, found := noticeWith(c, ReasonNameTaken); found {
+	if n, found := noticeWith(c, ReasonNoDelayQueue); found {
 		t.Errorf("for the exchange's own queue: %+v", n)
+	}
+	c.Registry.Exchanges[0].Metadata.Name = strings.Repeat("x", control.DelayedNameMax+1)
+	if n, _ := noticeWith(c, ReasonNoDelayQueue); !strings.Contains(n.Message, "shorter name") {
+		t.Errorf("for a long name: %+v", n)
 	}
 }

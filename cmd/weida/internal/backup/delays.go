@@ -25,7 +25,7 @@ func listWithDelays(ctx context.Context, a *adminclient.Client, k control.Kind, 
 
 // takesDelays reports whether a backup may take a queue with its delayed exchange; see selectsQueue.
 func (b *backupRun) takesDelays(it *adminclient.Resource) bool {
-	return routing.IsDelayQueue(it.Metadata.Name) && !slices.Contains(b.Selection.Skip, it.Metadata.Name)
+	return specOf[control.QueueSpec](it.Spec).Delays && !slices.Contains(b.Selection.Skip, it.Metadata.Name)
 }
 
 // withoutUnselectedDelays removes the queues of the delayed exchanges that the selection leaves out. It reports those

@@ -174,3 +174,29 @@ func TestBackupTakesDelayedMessagesOnlyWithAllTheirWays(t *testing.T) {
 		}
 	})
 }
+
+// An earlier release has let users give their queues the names of delay queues.
+func TestRestoreKeepsAQueueWithAReservedName(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		c := startTestCluster(t, 1)
+		filled, empty := routing.DelayQueue("filled"), routing.DelayQueue("empty")
+		for _, name := range []string{filled, empty} {
+			c.MakeQueue(name, control.QueueSpec{Restoring: true})
+			c.ApplyQueue(name, control.QueueSpec{})
+		}
+		time.Sleep(time.Second)
+		_, err := c.client.PublishMessage(c.Ctx, filled, client.Message{Bytes: []byte("kept")})
+		succeed(t, err)
+		contents := c.backUpAll()
+
+		c = startTestCluster(t, 1)
+		c.restoreAll(contents)
+		if body := string(c.Body(c.lease(filled))); body != "kept" {
+			t.Errorf("the queue has %q", body)
+		}
+		if c.Queue(empty).Spec.Restoring {
+			t.Error("the empty queue still waits for the restore")
+		}
+	})
+}

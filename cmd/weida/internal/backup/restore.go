@@ -15,7 +15,6 @@ import (
 	"weida/broker/control"
 	"weida/broker/control/kinds"
 	"weida/broker/rabbit/rabbitspec"
-	"weida/broker/wire/routing"
 	"weida/cmd/weida/internal/archive"
 	"weida/cmd/weida/internal/remote"
 	"weida/cmd/weida/internal/terminal"
@@ -125,7 +124,7 @@ func (r *restoreRun) choose(b *archive.Backup) error {
 	b.Queues, b.Resources = nil, nil
 	for _, q := range queues {
 		names = append(names, q.Name)
-		delays := routing.IsDelayQueue(q.Name)
+		delays := specOf[control.QueueSpec](q.Spec).Delays
 		if (delays && r.takesDelays(q, others)) || (!delays && r.Selection.takes(q.Resource)) {
 			b.Queues = append(b.Queues, q)
 		}

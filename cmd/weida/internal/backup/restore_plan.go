@@ -218,6 +218,9 @@ func (p *restorePlanner) check(ctx context.Context, s *restoreStep) (err error) 
 	default:
 		err = cmp.Or(p.planDefaults(s), p.fit(s))
 	}
+	if err == nil && s.existing == nil && s.delays() { // only a restore may give a user's queue such a name
+		s.manifest.Spec, err = withRestoring(s.manifest.Spec, true)
+	}
 	if err == nil && s.existing == nil {
 		_, err = p.api.Create(ctx, s.manifest, adminclient.ChangeOptions{DryRun: true, IgnoreQuotas: p.quotas})
 	}
