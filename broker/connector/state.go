@@ -1,8 +1,8 @@
 package connector
 
 import (
-	"cmp"
 	"bytes"
+	"cmp"
 	"encoding/hex"
 	"encoding/json"
 	"errors"

@@ -84,6 +84,7 @@ func (s *State) extensions() []extensionField {
 		{120, "a note of kept copies", repeated, s.writeNotes, s.readNote},
 		{140, "a definition", repeated, s.writeDefinitions, s.readDefinition},
 		{145, "the upgrade to version 11", once, s.writeVersion11At, s.readVersion11At},
+		{146, "the upgrade to delay queues", once, s.writeDelayQueuesAt, s.readDelayQueuesAt},
 		{171, "an ownerless queue", repeated, s.writeOwnerless, s.readOwnerless},
 	},
 		queueFields.inSnapshot(s.queues.specs, func(d *decoder) *QueueSpec {

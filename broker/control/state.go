@@ -28,6 +28,7 @@ type State struct {
 	fromVersion7   bool   // see deliverycount.go
 	upgradedTo9    bool   // see upgraded.go
 	version11At    uint64 // see upgraded.go
+	delayQueuesAt  uint64 // likewise
 	restoreEnded   bool   // see restore.go
 
 	cluster    Cluster

@@ -20,6 +20,9 @@ func (s *State) noteUpgrade(to uint32) {
 	if s.clusterVersion < feature.DeclaredArguments && to >= feature.DeclaredArguments && len(s.queues) > 0 {
 		s.version11At = s.version
 	}
+	if s.clusterVersion < feature.DelayQueues && to >= feature.DelayQueues && s.hasDelayedExchange() {
+		s.delayQueuesAt = s.version
+	}
 }
 
 // PredatesVersion11 reports whether the queue with a uid was created before the cluster reached version 11.
@@ -34,6 +37,32 @@ func (s *State) writeVersion11At(add func([]byte)) {
 func (s *State) readVersion11At(d *decoder) {
 	s.version11At = d.Uint()
 	if s.version11At == 0 {
+		d.Fail("the index is 0")
+	}
+}
+
+func (s *State) hasDelayedExchange() bool {
+	for _, e := range s.exchanges.byName {
+		if e.Spec.Delayed {
+			return true
+		}
+	}
+	return false
+}
+
+// PredatesDelayQueues reports whether the exchange or the queue with a uid has existed while delayed exchanges routed
+// each message at its publish.
+func PredatesDelayQueues(s *State, uid uint64) bool { return uid < s.delayQueuesAt }
+
+func (s *State) writeDelayQueuesAt(add func([]byte)) {
+	if s.delayQueuesAt != 0 {
+		add(varint.Append(nil, s.delayQueuesAt))
+	}
+}
+
+func (s *State) readDelayQueuesAt(d *decoder) {
+	s.delayQueuesAt = d.Uint()
+	if s.delayQueuesAt == 0 {
 		d.Fail("the index is 0")
 	}
 }

@@ -3,6 +3,7 @@ package exchange
 import (
 	"errors"
 	"fmt"
+	"time"
 
 	"weida/broker/control"
 	"weida/broker/control/feature"
@@ -81,7 +82,7 @@ func (f *finder) route(s *control.State, routed *Message) ([]*destination, *wire
 		return nil, &wire.Error{Code: wire.NotAllowed, Detail: fmt.Sprintf(
 			"The exchange %.80q is internal, so only other exchanges and dead letters reach it", name)}
 	}
-	routed.mayBeHeld = s.ClusterVersion() >= feature.DelayQueues
+	routed.mayBeHeld = s.ClusterVersion() >= feature.DelayQueues && !routed.passesDelays
 	m := routed.readable()
 	var err error
 	switch f.routed, err = routes.RouteMessage(f.routed[:0], exchange, &m); {
@@ -120,6 +121,11 @@ func (f *finder) destination(s *control.State, t routing.Target) *destination {
 	d.holds = t.Holds
 	d.delayed = t.Holds || t.Delayed
 	d.hashed = t.Hashed
+	d.predatesDelayQueues = control.PredatesDelayQueues(s, q.Metadata.UID)
+	d.keyWindow = time.Duration(q.Spec.Deduplication.WithDefaults().Window)
+	if exchange, _ := control.RoutesOf(s).Exchange(t.Name); t.Holds && control.PredatesDelayQueues(s, exchange) {
+		d.upgraded = time.UnixMilli(q.Metadata.CreationTimestamp)
+	}
 	f.byWay[t] = d
 	return d
 }
@@ -153,6 +159,11 @@ type destination struct {
 	ownerless   bool   // it gets its copies, and does not count as a route
 	delayed     bool   // the messages that have this destination have passed a delayed exchange
 	exclusiveTo string // the fingerprint of the node of an exclusive queue; otherwise ""
+
+	// These are for retry.go.
+	upgraded            time.Time // when the upgrade has given a delayed exchange this queue; otherwise zero
+	predatesDelayQueues bool
+	keyWindow           time.Duration
 }
 
 func newDestination(s *control.State, q *control.Queue) *destination {

@@ -43,8 +43,9 @@ type Message struct {
 	// A message that is routed again has the queues that have ended, and all that it has had; see rehash.go.
 	former, served []*destination
 
-	mayBeHeld   bool // the cluster has reached feature.DelayQueues
-	awaitsQueue bool // a delayed exchange on its way has no queue yet
+	passesDelays bool // it repeats a message that no delayed exchange has held; see retry.go
+	mayBeHeld    bool // otherwise, the cluster has reached feature.DelayQueues
+	awaitsQueue  bool // a delayed exchange on its way has no queue yet
 
 	results []wire.Copy // by the index in queues
 	left    atomic.Int32

@@ -28,6 +28,8 @@ type Publisher struct {
 	producer string // the id of the copies; "" if the client has none
 	finder   finder
 
+	nextSequences map[targetKey]uint64 // FoundCopy.Next of the queues that were asked
+
 	// The last argument and result of headersOf.
 	lastEncoded []byte
 	lastHeaders wire.Headers
@@ -35,7 +37,7 @@ type Publisher struct {
 
 // Open returns a publisher for a client that has the permission to publish on the exchange.
 func (r *Router) Open(ctx context.Context, open wire.OpenExchange, owner [32]byte) (*Publisher, *wire.Error) {
-	p := &Publisher{router: r, open: open, owner: owner, opened: time.Now()}
+	p := &Publisher{router: r, open: open, owner: owner, opened: time.Now(), nextSequences: make(map[targetKey]uint64)}
 	if r.o.Read(p.update); p.exchange != 0 {
 		return p, nil
 	}
@@ -86,12 +88,15 @@ func (p *Publisher) Route(f *wire.Publish) (*Message, *wire.Error) {
 	if refused != nil {
 		return nil, p.router.refuse(refused)
 	}
-	if refused := cmp.Or(m.RequireRoute(), m.check(max(f.Length, uint64(len(f.Body))))); refused != nil {
-		return nil, refused
-	}
 	m.producer = p.producer
 	if f.Key != "" {
 		m.message.IdempotencyKey = copies.Key(p.exchange, p.owner, f.Key)
+	}
+	if refused := p.routeRetry(m); refused != nil {
+		return nil, refused
+	}
+	if refused := cmp.Or(m.RequireRoute(), m.check(max(f.Length, uint64(len(f.Body))))); refused != nil {
+		return nil, refused
 	}
 	return m, nil
 }

@@ -49,6 +49,8 @@ type Options struct {
 	// by the delay of the network, and is early only for a second after a step of
 	// that node's clock.
 	OldestKept func(ctx context.Context, node, uid uint64) (time.Time, error)
+	// FindCopy asks the leader of the queue with a uid whether it has got the copy of a message.
+	FindCopy func(ctx context.Context, uid uint64, id CopyID) (FoundCopy, error)
 	// KeptMax limits the bytes of the copies that are confirmed while their exclusive queues are absent.
 	KeptMax int
 	// Node is the node's key. It is part of the producer id of a Sender.
