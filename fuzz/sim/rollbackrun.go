@@ -271,6 +271,10 @@ func (b *rollbackRun) changeOneState() {
 			b.fail("R3 the changed state of %v is not reported", changed)
 			return
 		}
+		if r := changed.n.replicas[b.queue.id]; r != nil && r != changed { // a late fault has ended the process
+			changed = r
+			b.toChange = r
+		}
 	}
 	b.stats.rule(stateChangeSeen)
 	b.awaitHealthy()
