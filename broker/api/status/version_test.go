@@ -50,7 +50,7 @@ func TestLastHolderIsNotRemoved(t *testing.T) {
 	} {
 		for _, dry := range []bool{false, true} {
 			_, err := CheckLeaving(&test.c.Cluster, control.Mutation{Verb: control.NodeRemove, Name: "n3"}, dry)
-			if (err != nil) != test.refused || err != nil && !strings.Contains(err.Error(), "WEIDA_HOLD_VERSION=11") {
+			if (err != nil) != test.refused || (err != nil && !strings.Contains(err.Error(), "WEIDA_HOLD_VERSION=11")) {
 				t.Errorf("%s, dry = %v: %v; want refused = %v", name, dry, err, test.refused)
 			}
 		}

@@ -25,7 +25,7 @@ func (q *Queue) Select(x *queue.Selection) (s Selected, _ *wire.Error) {
 			m := v.Peek(offset, 1)[0]
 			s.Messages = append(s.Messages, m)
 			// A message that was never delivered can become blocked before the command is applied, as at the end of a delay.
-			if m.Blocked || hasGroups && m.Attempt == 0 {
+			if m.Blocked || (hasGroups && m.Attempt == 0) {
 				if hash := q.groupOf(m); hash != 0 || m.Blocked {
 					x.Groups = append(x.Groups, hash)
 				}

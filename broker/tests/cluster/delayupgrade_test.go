@@ -120,7 +120,8 @@ func TestRetryOfADelayedMessageAcrossTheUpgrade(t *testing.T) {
 				if producer == "" {
 					m.IdempotencyKey = body
 				} else {
-					m.Seq, m.Low = seq, 1
+					m.Seq = seq
+					m.Low = 1
 				}
 				answered := make(chan client.Result, 1)
 				r.Check(p.Send(r.Ctx, m, func(res client.Result) { answered <- res }))
