@@ -66,3 +66,9 @@ func closedKey(c *Command) uint64 {
 func closedLeaseKey(offset, token uint64) uint64 {
 	return settleKey(&Command{Offset: offset, Token: token})
 }
+
+// HasClosedLease reports whether an operator has recently closed a poll's lease of a message. A poll that still waited
+// may have got the message again.
+func (s *State) HasClosedLease(offset, token uint64) bool {
+	return token != 0 && s.subs.leaseSettles.has(closedLeaseKey(offset, token))
+}

@@ -104,6 +104,8 @@ type Command struct {
 	TrustedOrigin bool
 	// Routed, of a publish, says that a node wrote the headers with the message's exchange; see backlog_routed.go.
 	Routed bool
+	// LeasedAgain, of a SettleLease, says that its poll has lost an earlier lease of the message by a close.
+	LeasedAgain bool
 	// Redeliver, of a Settle that withdraws, marks the later deliveries of the message as redeliveries.
 	Redeliver bool
 	// RaisesLimits, of an Attach or a Lease, gives the queue the limits of cluster version 8 for good.

@@ -69,7 +69,8 @@ const (
 	tagScheduled extension.Tag = 80 // of a publish: DueWall
 	tagFollows   extension.Tag = 81 // of a publish: SourceDue, and DueWall without Scheduled
 
-	tagRouted extension.Tag = 88 // of a publish
+	tagRouted      extension.Tag = 88 // of a publish
+	tagLeasedAgain extension.Tag = 89 // of SettleLease
 )
 
 // ClusterVersion returns the lowest cluster version at which the command may be written.
@@ -85,6 +86,8 @@ func (c *Command) fieldsVersion() uint32 {
 	switch {
 	case c.Kind == ForgetRouted || c.Routed || (c.Move != nil && c.Move.Stamp.Routed) || IsRoutedMover(c.Producer):
 		return feature.HandOver
+	case c.LeasedAgain:
+		return feature.LeasedAgain
 	case c.Kind == Owe:
 		return feature.OwedMessages
 	case (c.Move != nil && c.Move.Stamp.Due) || isDueMover(c.Producer) || IsRestoredMover(c.Producer):
@@ -245,6 +248,7 @@ func (c *Command) appendExtensions(dst []byte) []byte {
 		w.Bytes(tagFollows, varint.Append(nil, c.SourceDue, c.DueWall))
 	}
 	flag(tagRouted, c.Routed)
+	flag(tagLeasedAgain, c.LeasedAgain)
 	return w.Finish()
 }
 
@@ -378,6 +382,9 @@ func (c *Command) decodeExtensions(d *decoder) {
 		case tagRouted:
 			c.Routed = value.Uint() == 1
 			valid = c.Routed && c.publishes()
+		case tagLeasedAgain:
+			c.LeasedAgain = value.Uint() == 1
+			valid = c.LeasedAgain && c.Kind == SettleLease
 		default:
 			return f.Unknown()
 		}

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"testing"
 
+	"weida/broker/control/feature"
 	"weida/fuzz/testbed/testseed"
 )
 
@@ -144,6 +145,30 @@ func TestCloseTakesOnlyTheSelectedLeases(t *testing.T) {
 	for i, want := range []EffectKind{Stale, Settled, Stale, Repeated} {
 		if accept.Token = uint64(7 + i%2); r.apply(accept)[0].Kind != want {
 			t.Errorf("settle %d, of poll %d, has not had the effect %d", i, accept.Token, want)
+		}
+	}
+}
+
+// The poll still waits for a second message when its first lease is closed, so it gets the first one again.
+func TestRepeatedSettleOfAPollThatLeasedAgain(t *testing.T) {
+	for leasedAgain, repeat := range map[bool]EffectKind{false: Stale, true: Repeated} {
+		r := newGroupRig(t, Policy{})
+		r.publish(Command{})
+		r.apply(Command{Kind: Lease, Subscription: "~p", Session: 5, Limit: 2, Identity: [32]byte{1}, Token: 7})
+		r.apply(Command{Kind: CloseConsumer, Subscription: r.s.subs.leases[0].id})
+		if !r.s.HasClosedLease(0, 7) || r.s.HasClosedLease(0, 8) {
+			t.Error("the closed lease is not known by its poll")
+		}
+		accept := Command{
+			Kind: SettleLease, Identity: [32]byte{1}, Attempt: 1, Term: 1, Verb: Accept, Token: 7, LeasedAgain: leasedAgain,
+		}
+		if got := accept.ClusterVersion() == feature.LeasedAgain; got != leasedAgain {
+			t.Errorf("%+v needs version %d", accept, accept.ClusterVersion())
+		}
+		for i, want := range []EffectKind{Settled, repeat} {
+			if got := r.apply(accept)[0].Kind; got != want {
+				t.Errorf("settle %d of %+v has the effect %d, want %d", i, accept, got, want)
+			}
 		}
 	}
 }

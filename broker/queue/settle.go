@@ -78,7 +78,7 @@ func (s *State) settleLease(c *Command, out []Effect) []Effect {
 	if c.Token != token && (c.Verb == Withdraw || c.Token != 0) {
 		holder = nil
 	}
-	poll := c.Token
+	poll, ofPoll := c.Token, *c
 	if c.Verb != Withdraw {
 		c.Token = 0 // a repeat has the same key, whether or not it names the poll
 	}
@@ -87,7 +87,12 @@ func (s *State) settleLease(c *Command, out []Effect) []Effect {
 	case c.Verb == Extend:
 	case out[at].Kind == Settled && token != 0:
 		s.subs.leaseSettles.add(settleKey(c))
-	case out[at].Kind == Stale && poll != 0 && s.subs.leaseSettles.has(closedLeaseKey(c.Offset, poll)):
+		if c.LeasedAgain {
+			s.subs.leaseSettles.add(settleKey(&ofPoll))
+		}
+	case out[at].Kind == Stale && c.LeasedAgain && s.subs.leaseSettles.has(settleKey(&ofPoll)):
+		out[at].Kind = Repeated
+	case out[at].Kind == Stale && s.HasClosedLease(c.Offset, poll):
 	case out[at].Kind == Stale && s.subs.leaseSettles.has(settleKey(c)):
 		out[at].Kind = Repeated
 	}

@@ -136,6 +136,8 @@ const (
 	OwnerlessQueues = 12
 	// HandOver lets such a queue pass the messages that a hash has given it to the queues that have their keys now.
 	HandOver = 12
+	// LeasedAgain lets a queue recognize the repeated settle of a poll that has got a message again after a close.
+	LeasedAgain = 12
 )
 
 // Revocations lets the registry record the secrets that were revoked.

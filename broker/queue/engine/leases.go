@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"weida/broker/control/feature"
 	"weida/broker/queue"
 	"weida/broker/wire"
 )
@@ -55,6 +56,13 @@ func (q *Queue) ProposeSettlements(identity [32]byte, list []Settlement, done fu
 		if commands[i].Verb == queue.Extend {
 			q.clock.noteExtension(commands[i].Delay)
 		}
+	}
+	if q.proposer.reached(feature.LeasedAgain) {
+		q.Read(func(s *queue.State) {
+			for i := range commands {
+				commands[i].LeasedAgain = s.HasClosedLease(commands[i].Offset, commands[i].Token)
+			}
+		})
 	}
 	codes := make([]wire.Code, len(list))
 	finish := func(codes []wire.Code, err *wire.Error) {
