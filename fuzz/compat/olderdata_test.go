@@ -146,7 +146,9 @@ func TestOlderReleaseIsRefused(t *testing.T) {
 		c.start(released, n1, n2)
 		c.expectRefusedStart(r, n3)
 		c.start(released, n3)
-		c.awaitHealthy()
+		if r != releases[0] { // it dials the addresses in its control log, and these nodes have new ones
+			c.awaitHealthy()
+		}
 
 		c.stop(c.nodes...)
 		c.start(current, n1, n2)
