@@ -58,6 +58,7 @@ func (s *State) admitDelays(m *Mutation, old *Queue) *Error {
 	want.Replicas = spec.Replicas
 	want.Placement = spec.Placement
 	want.Restoring = spec.Restoring
+	want.Deduplication = spec.Deduplication
 	want.Lifetime.Expires = spec.Lifetime.Expires
 	if reserved && sameQueueSpec(&spec, &want) && (old == nil || old.Spec.Delays) {
 		return nil
@@ -156,8 +157,31 @@ func (s *State) wantedDelaySpec(q *Queue, replicas int) QueueSpec {
 	spec.Lifetime.Expires = delayQueueExpiry
 	if e := s.exchanges.byName[spec.Delivery.DeadLetterExchange]; e != nil && e.Spec.Delayed {
 		spec.Lifetime.Expires = 0
+		spec.Deduplication = s.deduplicationBehind(e.Metadata.UID, spec.Deduplication)
 	}
 	return spec
+}
+
+// deduplicationBehind returns the highest bounds of the queues that an exchange leads to, or present if there are none.
+// The queue of a delayed exchange remembers the idempotency keys in their place.
+func (s *State) deduplicationBehind(exchange uint64, present Deduplication) Deduplication {
+	var highest Deduplication
+	seen := map[uint64]bool{exchange: true}
+	for pending := []uint64{exchange}; len(pending) > 0; pending = pending[1:] {
+		for next := range s.exchanges.routes.Next(pending[0]) {
+			if !next.Exchange {
+				d := s.queues[next.Name].Spec.Deduplication.WithDefaults()
+				highest = Deduplication{max(highest.Keys, d.Keys), max(highest.Window, d.Window)}
+			} else if !seen[next.UID] {
+				seen[next.UID] = true
+				pending = append(pending, next.UID)
+			}
+		}
+	}
+	if highest == (Deduplication{}) || highest == present.WithDefaults() {
+		return present
+	}
+	return highest
 }
 
 // hasReplicated reports whether a queue of a user has several replicas.

@@ -68,7 +68,7 @@ func (r *LeaderReconciler) Applied(c Command, res Result) {
 	if !res.Changed {
 		return
 	}
-	if c.Mutation != nil || c.Raise != nil || res.Node != nil || res.Removed || c.Reached != nil {
+	if c.Mutation != nil || c.Bind != nil || c.Raise != nil || res.Node != nil || res.Removed || c.Reached != nil {
 		r.restart(keyDelays)
 	}
 	if c.SetPlacement != nil || c.Raise != nil || res.Node != nil && c.Observe == nil {

@@ -28,7 +28,8 @@ type FoundCopy struct {
 	Next  uint64 `json:"next,omitempty"` // the producer has used no sequence from this one on
 }
 
-// routeRetry routes a held message again, if it repeats one from before the upgrade.
+// routeRetry routes a held message again, if it repeats one from before the upgrade. It refuses the message if only a
+// queue that does not answer could tell.
 func (p *Publisher) routeRetry(m *Message) *wire.Error {
 	var upgraded time.Time
 	for _, q := range m.queues {
@@ -45,10 +46,11 @@ func (p *Publisher) routeRetry(m *Message) *wire.Error {
 	}
 	first := &Message{router: m.router, exchange: m.exchange, keys: m.keys, message: m.message, passesDelays: true}
 	first.route(func(s *control.State) { first.queues, _ = p.finder.route(s, first) }) // a refusal leaves no queues
+	var refusal *wire.Error
 	for _, q := range first.queues {
 		known, err := p.hasCopy(q, m, age)
 		if err != nil {
-			return &wire.Error{Code: wire.NoQuorum, Detail: fmt.Sprintf("The queue %q may have this delayed message from "+
+			refusal = &wire.Error{Code: wire.NoQuorum, Detail: fmt.Sprintf("The queue %q may have this delayed message from "+
 				"before the upgrade, and does not answer", q.name)}
 		}
 		if known {
@@ -58,7 +60,7 @@ func (p *Publisher) routeRetry(m *Message) *wire.Error {
 			return nil
 		}
 	}
-	return nil
+	return refusal
 }
 
 // hasCopy reports whether a queue has got a message before the upgrade, which was age ago.
