@@ -9,8 +9,8 @@ import (
 )
 
 // Below feature.DelayQueues, a delayed message goes straight to its queues, and those remember its key or its sequence.
-// The exchange's own queue would take a retry after the upgrade for a new message. So the node first asks the queues. If
-// one knows the message, the retry takes the way of the first attempt.
+// The exchange's own queue would take a retry after the upgrade for a new message. So the node first asks the queues.
+// If one knows the message, the retry takes the way of the first attempt.
 
 // sequenceRetryTime is how long after the upgrade a node asks for sequences. It asks for keys during a queue's window.
 const sequenceRetryTime = 24 * time.Hour
