@@ -72,6 +72,7 @@ type replicaTime struct {
 	term      raftstore.Term      // of that leader
 	joinedAt  micros              // when it last learned of one, or restored a snapshot
 	tick      tickID              // the last one that it applied
+	appliedAt micros              // when it applied that Tick
 	missed    bool                // that Tick may be old, and the replica has not led since
 	mayLeap   micros              // if it leads now
 }
@@ -138,6 +139,7 @@ func (r *replica) noteTick() {
 	if t := &r.time; id != t.tick {
 		origin := r.n.check.ledger(r.id).ticks[id]
 		t.tick, t.mayLeap, t.missed = id, 0, !t.leader || origin.at <= t.joinedAt
+		t.appliedAt = r.n.now
 		r.excuseLeap()
 	}
 }
@@ -158,13 +160,14 @@ func (m *model) handedOver(offset, attempt uint64) {
 	}
 }
 
-// countStoppedTime follows a new leader that has added wall time to a Tick. The log does not show for how long the
-// queue time stood still between that Tick and a later delivery, so this time counts against the rest of its timeout.
-// The whole timeout, and the time to settle after a resume, are still due.
-func (m *model) countStoppedTime(tickAt, fromWall micros) {
+// countStoppedTime follows a new leader that has added wall time to a Tick, or has applied it before the old leader
+// made a delivery. The log does not show for how long the queue time stood still between that Tick and the delivery, so
+// this time counts against the rest of its timeout. The whole timeout, and the time to settle after a resume, are due.
+func (m *model) countStoppedTime(tickAt, appliedAt, fromWall micros) {
 	for _, t := range m.present {
 		if t.rest.from > tickAt {
-			t.rest.length -= min(t.rest.from-tickAt, fromWall, t.rest.length)
+			counted := fromWall + max(t.rest.from-appliedAt, 0)
+			t.rest.length -= min(t.rest.from-tickAt, counted, t.rest.length)
 		}
 	}
 }
@@ -179,7 +182,7 @@ func (k *checker) tookOver(r *replica) {
 			k.stats.rule(leaderFromMonotonic)
 		}
 	}
-	l.model.countStoppedTime(l.ticks[r.time.tick].at, fromWall)
+	l.model.countStoppedTime(l.ticks[r.time.tick].at, r.time.appliedAt, fromWall)
 	if r.n.clocks.Compared() {
 		r.excuseLeap()
 	}
