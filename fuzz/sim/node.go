@@ -165,6 +165,7 @@ func (n *node) hostEvent(e raftstore.Event) {
 	}
 	if e.Kind == raftstore.CloseFailed && n.flushFails {
 		n.check.flushFailed(n, e.Group)
+		n.check.ledger(e.Group).mayLose[n] = true // the log may have been opened after the fault was planned
 	}
 	if e.Kind == raftstore.ReplicasDiffer && !n.o.rollbacks && n.check.ledger(e.Group).majorityCuts == 0 {
 		n.fail("R4 %v g%d differs from n%d at entry %d", n, e.Group, e.Node, e.Index)
