@@ -22,8 +22,6 @@ type Spec struct {
 	JSON     bool // the bodies are those of JSONBodies, and not incompressible bytes
 	InFlight int  // unanswered messages over all queues; 0 leaves the limit to each producer's default window
 	Consume  bool // each queue has a consumer that settles every message
-	// RoundRobin sends each message to the next queue. Otherwise two messages that meet in a queue stay together.
-	RoundRobin bool
 
 	// Only weida's driver supports Window and Rate. Both need an InFlight of 0.
 	Window int     // replaces each producer's default window; latency then starts when the client accepts a message
@@ -42,6 +40,7 @@ type Result struct {
 	Took     time.Duration
 	P50, P99 time.Duration // from the time when a message may be sent to its acknowledgement
 	PerRound float64       // messages per flush round of one node; 0 if the broker does not count rounds
+	Drift    float64       // the rate of the second half divided by that of the first
 
 	Late    int64                   `json:"-"` // messages of an open loop that were sent over 1 ms after they were due
 	Latency *hdrhistogram.Histogram `json:"-"` // in microseconds

@@ -151,8 +151,8 @@ func (p *pass) send(ctx context.Context, t turn, body []byte) {
 	}
 }
 
-// answer counts an acknowledgement and schedules the next message. That goes to the same queue, unless there are more
-// queues than messages in flight: the messages then go round all queues.
+// answer counts an acknowledgement and schedules the next message, for the next queue in turn. If its queue depended on
+// the acknowledged one, messages that meet in a queue would stay together, and the rate would keep rising.
 func (p *pass) answer(queue int, began time.Time, err error) {
 	if err != nil {
 		p.fail(fmt.Errorf("publish to queue %d: %w", queue+1, err))
@@ -162,15 +162,9 @@ func (p *pass) answer(queue int, began time.Time, err error) {
 		p.record(time.Since(began))
 	}
 	earlier := int(p.acknowledged.Add(1) - 1)
-	if p.turns == nil {
-		return
+	if p.turns != nil {
+		p.schedule((earlier + p.spec.InFlight) % p.queues)
 	}
-	if p.spec.RoundRobin {
-		queue = (earlier + p.spec.InFlight) % p.queues
-	} else if p.queues > p.spec.InFlight {
-		queue = (queue + p.spec.InFlight) % p.queues
-	}
-	p.schedule(queue)
 }
 
 func (p *pass) record(latency time.Duration) {
@@ -211,13 +205,29 @@ func (p *pass) measure(ctx context.Context, mark func() error) (r Result, err er
 	}
 	p.swapLatency()
 	p.late.Store(0)
-	if r, err = Count(ctx, p.spec.Duration, max(1, windowsMin*int64(p.spec.Window)), p.completed); err != nil {
+	if r, err = p.countHalves(ctx); err != nil {
 		return r, err
 	}
 	r.Late, r.Latency = p.late.Load(), p.swapLatency()
 	r.P50 = time.Duration(r.Latency.ValueAtQuantile(50)) * time.Microsecond
 	r.P99 = time.Duration(r.Latency.ValueAtQuantile(99)) * time.Microsecond
 	return r, mark()
+}
+
+// countHalves counts the messages of the measured part, and compares its halves.
+func (p *pass) countHalves(ctx context.Context) (Result, error) {
+	half, least := p.spec.Duration/2, max(1, windowsMin*int64(p.spec.Window)/2)
+	first, err := Count(ctx, half, least, p.completed)
+	if err != nil {
+		return Result{}, err
+	}
+	second, err := Count(ctx, half, least, p.completed)
+	if err != nil {
+		return Result{}, err
+	}
+	return Result{
+		Messages: first.Messages + second.Messages, Took: first.Took + second.Took, Drift: second.Rate() / first.Rate(),
+	}, nil
 }
 
 // swapLatency returns the latencies since its last call.

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"math"
 	"slices"
 	"sync"
 	"testing"
@@ -17,6 +18,8 @@ import (
 type fakeBroker struct {
 	refuse error // the answer to every message
 	verify error // the result of Verify
+	// delay returns the time that an answer from a queue takes. It is a millisecond if delay is nil.
+	delay func(queue int) time.Duration
 
 	mu             sync.Mutex
 	settled        func() // nil without consumers
@@ -41,7 +44,11 @@ func (b *fakeBroker) Send(_ context.Context, queue int, _ []byte, done func(erro
 	b.perQueue[queue]++
 	b.inFlight++
 	b.most = max(b.most, b.inFlight)
-	time.AfterFunc(time.Millisecond, func() {
+	delay := time.Millisecond
+	if b.delay != nil {
+		delay = b.delay(queue)
+	}
+	time.AfterFunc(delay, func() {
 		b.mu.Lock()
 		b.inFlight--
 		b.mu.Unlock()
@@ -88,6 +95,32 @@ func TestRun(t *testing.T) {
 			}
 		})
 	}
+}
+
+// Every queue gets the same number of messages, however quickly it answers.
+func TestLoadIsEven(t *testing.T) {
+	for _, queues := range []int{4, 8, 24} {
+		synctest.Test(t, func(t *testing.T) {
+			b := &fakeBroker{perQueue: make([]int64, queues)}
+			b.delay = func(queue int) time.Duration { return time.Duration(1+queue) * time.Millisecond }
+			spec := Spec{Bytes: 1, InFlight: 8, Duration: time.Second}
+			r, err := Run(t.Context(), b, queues, spec, func() error { return nil })
+			if err != nil || slices.Max(b.perQueue)-slices.Min(b.perQueue) > 1 || math.Abs(r.Drift-1) > 0.1 {
+				t.Errorf("the queues got %v, with a drift of %.2f: %v", b.perQueue, r.Drift, err)
+			}
+		})
+	}
+}
+
+func TestDriftComparesTheHalvesOfAPass(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, began := &fakeBroker{perQueue: make([]int64, 1)}, time.Now()
+		b.delay = func(int) time.Duration { return time.Millisecond << (time.Since(began) / time.Second) }
+		r, err := Run(t.Context(), b, 1, Spec{Bytes: 1, InFlight: 1, Duration: 2 * time.Second}, func() error { return nil })
+		if err != nil || math.Abs(r.Drift-0.5) > 0.02 {
+			t.Errorf("a broker that becomes half as fast has a drift of %.2f: %v", r.Drift, err)
+		}
+	})
 }
 
 func TestRunFailsWithTheBroker(t *testing.T) {

@@ -6,11 +6,9 @@
 // broker gets the same bytes, which are made before the pass. A producer repeats a body after 32 MiB. Rates count the
 // original bytes.
 //
-// Each answer allows the next message. With more queues than messages in flight, the messages go round all queues.
-// Messages that meet in one queue share an entry, and go on together. The rate therefore rises during a long pass: at
-// 1,000 queues, an entry has about five messages after half a minute. --round-robin prevents that. With consumers, a
-// message counts once it is acknowledged and settled. Producers then pause when they are 2,048 messages ahead of the
-// consumers.
+// The load is steady: each answer allows the next message, which goes to the next queue in turn. The report names each
+// broker whose rate differs by more than a fifth between the halves of its passes. With consumers, a message counts
+// once it is acknowledged and settled. Producers then pause when they are 2,048 messages ahead of the consumers.
 //
 // Each run starts a new cluster for each combination of queue count and body size. From 1,000 queues on, the queues of
 // JetStream and RabbitMQ take too long to create for that: each of their clusters starts once and makes all its passes

@@ -39,6 +39,7 @@ type Row struct {
 	Broker         string        `json:"broker"`
 	Rate           report.Sample `json:"per_second"`
 	MB             float64       `json:"mb_per_second"`
+	Drift          float64       `json:"drift,omitempty"` // the rate of a pass's second half divided by that of its first
 	P50            float64       `json:"p50_ms"`
 	P99            float64       `json:"p99_ms"`
 	Nodes          float64       `json:"nodes_us"` // CPU time per message, of all nodes
@@ -142,6 +143,7 @@ func summarizePasses(broker string, size int, passes []cluster.Pass) Row {
 		Broker: broker, Rate: rate, MB: rate.Median * float64(size) / 1e6,
 		P50:   report.SummarizeBy(passes, func(p cluster.Pass) float64 { return report.Micros(p.P50) / 1e3 }).Median,
 		P99:   report.SummarizeBy(passes, func(p cluster.Pass) float64 { return report.Micros(p.P99) / 1e3 }).Median,
+		Drift: report.SummarizeBy(passes, func(p cluster.Pass) float64 { return p.Drift }).Median,
 		Nodes: c.PerMessage(c.Broker()), Client: c.PerMessage(c.Client), Others: c.Others(),
 		PerDeviceFlush: c.PerFlush(c.Device.Flushes),
 		Requests:       float64(c.Device.Requests) / load.Nodes / max(1, float64(c.Messages)),
@@ -219,11 +221,27 @@ func (o *Bench) WriteText(w io.Writer) {
 		"/flush: messages per flush of the disk.\nrequests, KiB: what one node writes to its device for one message.\n"+
 		"RSS: of the largest node. share: of the rate without consumers. "+
 		"×: the rate of that broker divided by the row's.\n")
+	s.writeDrifts(w)
 	for _, failure := range s.Repeated {
 		fmt.Fprintf(w, "Repeated after a failure: %s\n", failure)
 	}
 	if others > othersMax {
 		fmt.Fprintf(w, "Other programs and the kernel's threads used up to %.0f %% of the CPU time.\n", 100*others)
+	}
+}
+
+// driftMax is the ratio between the rates of a pass's halves above which the report warns.
+const driftMax = 1.2
+
+// writeDrifts names the rates that were not steady.
+func (s *Result) writeDrifts(w io.Writer) {
+	for _, p := range s.Points {
+		for _, row := range p.Rows {
+			if row.Drift != 0 && max(row.Drift, 1/row.Drift) > driftMax {
+				fmt.Fprintf(w, "Not steady: %s, %v: the second half of a pass had %.2f times the rate of the first. "+
+					"Raise --warm-up or --duration.\n", row.Broker, p.Workload, row.Drift)
+			}
+		}
 	}
 }
 

@@ -2,6 +2,7 @@ package sweep
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"path/filepath"
@@ -160,7 +161,6 @@ func (s *sweepRun) spec(step sweepStep, w Workload) load.Spec {
 	warm := s.o.warm + s.o.warm*time.Duration(w.Queues)/warmUpQueues
 	spec := load.Spec{
 		Bytes: w.Bytes, JSON: w.JSON, InFlight: w.InFlight, Consume: w.Consume, Warm: warm, Duration: s.o.duration,
-		RoundRobin: s.o.roundRobin,
 	}
 	if s.o.profile != "" && step.run == s.o.runs && !step.broker.release {
 		size := new(report.SizeFlag(w.Bytes))
@@ -185,6 +185,9 @@ func runPass(driver *runner.Process, dir string, m *cluster.Meter, spec load.Spe
 		var reply load.Reply
 		if err := driver.Out.Decode(&reply); err != nil {
 			return load.Result{}, err
+		}
+		if reply.Result != nil && reply.Result.Drift == 0 {
+			return load.Result{}, errors.New("that build of bench has no steady load; name its build of weida instead")
 		}
 		if reply.Result != nil {
 			return *reply.Result, nil

@@ -32,7 +32,6 @@ type Bench struct {
 	runs           int
 	warm, duration time.Duration
 	profile        string
-	roundRobin     bool
 
 	from, save, plot string // paths
 
@@ -110,7 +109,6 @@ describe other points instead.`
 	f.Number(&o.choice.batch, "http-batch", 0, 0,
 		"also publish over HTTP with TLS, `N` messages a request, as "+drivers.HTTPName+
 			drivers.BatchSuffix+"; each queue needs N in flight")
-	f.BoolVar(&o.roundRobin, "round-robin", false, "send each message to the next queue, so that few share an entry")
 	o.volume.Declare(f, 0)
 	f.Number(&o.runs, "runs", 3, 1, "passes per point and broker; the report gives their medians")
 	f.Period(&o.duration, "duration", 2*time.Second, "measured time of a pass")

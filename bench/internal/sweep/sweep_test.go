@@ -171,3 +171,14 @@ func TestPlot(t *testing.T) {
 		t.Errorf("%d marks, want %d", len(image.Marks), want)
 	}
 }
+
+func TestReportNamesRatesThatDrift(t *testing.T) {
+	rows := []Row{{Broker: "rises", Drift: 1.3}, {Broker: "steady", Drift: 0.9}, {Broker: "falls", Drift: 0.8}}
+	var text strings.Builder
+	(&Result{Points: []Point{{Workload: Workload{Queues: 16, Bytes: 256}, Rows: rows}}}).writeDrifts(&text)
+	got := text.String()
+	if !strings.Contains(got, "rises, 16 queues, 256 B: the second half of a pass had 1.30 times") ||
+		!strings.Contains(got, "falls") || strings.Contains(got, "steady, ") {
+		t.Errorf("the report says %q", got)
+	}
+}
