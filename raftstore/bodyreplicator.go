@@ -341,6 +341,9 @@ func (b *bodyReplicator) busy(leader bool) bool {
 	return b.install != nil || b.fetcher.Busy() || leader && len(b.retries) > 0 || b.staged.HasClaims()
 }
 
+// needsTicks reports whether something counts ticks.
+func (b *bodyReplicator) needsTicks(leader bool) bool { return b.busy(leader) || b.pauseTicks > 0 }
+
 // committed drops the bodies that became obsolete when an entry of term t was applied.
 func (b *bodyReplicator) committed(t Term) {
 	b.staged.Committed(t)

@@ -52,13 +52,13 @@ func (r *replica) stepCatchUp() {
 	case !r.raft.isLeader():
 		s.release()
 	case s.until != 0:
-		if q.quiescent || q.draining > 0 || !q.unused || r.now >= s.until {
+		if q.quiescent || q.draining || q.inUse() || r.now >= s.until {
 			s.release()
 		}
 	case !q.quiescent || !r.hasReturnedMember():
 		s.release()
 	case s.claim.held.Load():
 		s.until = r.now + catchUpTimeouts*r.peers.election
-		q.wakeForNode()
+		q.wake()
 	}
 }

@@ -250,18 +250,22 @@ func (d *disk) announce() (state DiskState, all bool) {
 	return state, all
 }
 
-// sendBeats sends the collected heartbeats together with the disk's state. Unless always is set, it sends only if an
-// announcement is due.
-func (h *Host) sendBeats(always bool) {
-	disk, all := h.disk.announce()
-	if !always && !all || h.o.Transport == nil {
+// sendBeats sends the collected heartbeats together with the node's state. Outside of a tick, it sends only if an
+// announcement is due. Every node gets a frame in each heartbeat interval.
+func (h *Host) sendBeats(tick bool) {
+	state, all := h.disk.announce()
+	if !tick && !all || h.o.Transport == nil {
 		return
+	}
+	if clock := h.clock.Load(); h.shardsProgress(clock) {
+		state |= base.NodeAlive
+		all = all || clock%int64(h.o.HeartbeatTicks) == 0
 	}
 	var also []NodeID
 	if all {
 		also = h.nodesUp()
 	}
-	h.beats.send(h.o.Transport, disk, also)
+	h.beats.send(h.o.Transport, state, also)
 }
 
 // diskChanged sends an event and tells the local leaders that the disk state of a node changed. It must not block.

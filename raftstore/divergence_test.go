@@ -74,47 +74,28 @@ func TestDivergenceIsNoticedAfterBurstAndKill(t *testing.T) {
 	}
 }
 
-// The leader has not written its last commit index, because its shard is busy or has used its quota of such writes.
+// The leader has not written its last commit index, because it has not parked.
 func TestDivergenceIsNoticedAfterKillUnderLoad(t *testing.T) {
-	for name, ticks := range map[string]int{"busy shard": busyAfter + 1, "over the quota": 1} {
-		t.Run(name, func(t *testing.T) {
-			c, full, _ := outvote(t, func(c *cluster, m *kv) {
-				lead := c.leader(1)
-				r := c.group(lead, 1)
-				for range ticks {
-					c.tick(1)
-					for range busyAppends + 1 {
-						r.shard.load.appended(lead.host.clock.Load())
-					}
-				}
-				if !r.shard.busy() {
-					r.shard.commitWrites = tickQuota{tick: lead.host.clock.Load(), used: commitWritesPerShard}
-				}
-				putEach(c, m, 1)
-				if stored, want := r.log.CommitIndex(), m.now().Committed-1; stored != want {
-					t.Fatalf("the log has commit index %d, want %d", stored, want)
-				}
-			})
-			if m := c.reopen(full); !errors.Is(m.halted, ErrDiverged) || m.read("k0") != "confirmed" {
-				t.Errorf("the full replica says %v", m.halted)
-			}
-		})
+	c, full, _ := outvote(t, func(c *cluster, m *kv) {
+		putEach(c, m, 1)
+		if stored, want := c.group(c.leader(1), 1).log.CommitIndex(), m.now().Committed-1; stored != want {
+			t.Fatalf("the log has commit index %d, want %d", stored, want)
+		}
+	})
+	if m := c.reopen(full); !errors.Is(m.halted, ErrDiverged) || m.read("k0") != "confirmed" {
+		t.Errorf("the full replica says %v", m.halted)
 	}
 }
 
-// A busy group writes few batches for its commit index alone, and catches up within two ticks. None is flushed.
-func TestCommitIndexWritesAreLimited(t *testing.T) {
+// A busy group writes no batch for its commit index alone, and still knows that index after a kill.
+func TestCommitIndexIsNotWrittenAlone(t *testing.T) {
 	c, lead := threeNodes(t, 3)
 	m, r := lead.kvs[1], c.group(lead, 1)
-	extra := 0
-	for range 50 {
+	for i := range 50 {
 		putEach(c, m, 1)
 		if r.log.FlushedEnd().Less(r.log.End()) {
-			extra++
+			t.Fatalf("entry %d was followed by an unflushed batch", i)
 		}
-	}
-	if extra == 0 || extra > 10 {
-		t.Errorf("%d of 50 entries were followed by an unflushed batch", extra)
 	}
 	c.tick(2)
 	want := m.now().Committed

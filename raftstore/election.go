@@ -111,11 +111,11 @@ func (e *election) needsStep(now int64) bool {
 }
 
 // idleTicks returns how many of the next ticks the election does not need. Thousands of groups may be waiting.
-func (e *election) idleTicks(now int64) int {
-	if e.alone || e.phase != waiting && e.phase != queued {
+func (e *election) idleTicks(now int64) int64 {
+	if e.phase != waiting && e.phase != queued && !e.noQuorum {
 		return 0
 	}
-	return int(max(0, min(e.due-now-1, e.timeout)))
+	return max(0, min(e.due-now-1, e.timeout))
 }
 
 // step advances an election for which needsStep is true.

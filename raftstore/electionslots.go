@@ -17,7 +17,7 @@ type priority uint8
 const (
 	priorityControl   priority = iota // the group is prompt; it gets a slot even if none is free
 	priorityRequested                 // a client waits for the group
-	priorityInUse                     // the group was not quiescent when it lost its leader
+	priorityInUse                     // the group has had a proposal lately
 	priorityIdle
 	priorityLast // the group has a leader, or has failed to elect one for an election timeout
 	priorities

@@ -53,9 +53,17 @@ func (f *flushTracker) awaited() bool {
 // longer than other flushes, because it writes more and no response waits for it.
 const backgroundLateTimeouts = 2
 
-// stalled reports whether a background flush has been running since before a tick of the host.
-func (f *flushTracker) stalled(since int64) bool {
-	return f.watched > f.marks.Flushed && f.watchedAt < since
+// lateAt returns the host's tick from which the background flush that is running, or else the next one, is late. It is
+// 0 if there is none.
+func (f *flushTracker) lateAt() int64 {
+	limit := int64(backgroundLateTimeouts*f.host.o.ElectionTicks) + 1
+	switch {
+	case f.watched > f.marks.Flushed:
+		return f.watchedAt + limit
+	case f.deferred:
+		return f.shard.background.due + limit
+	}
+	return 0
 }
 
 // backgroundList holds the groups of a shard whose written entries wait for the background flush. The flushes of all

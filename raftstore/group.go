@@ -179,7 +179,8 @@ type Status struct {
 	// data.
 	Damaged error
 	Store   wal.Stats
-	Inbox   int // proposals waiting
+	Inbox   int  // proposals waiting
+	Parked  bool // the log has made its idle writes, and has closed its files
 	// Replication is nil in a group with one owner.
 	Replication *Replication
 }

@@ -1,7 +1,6 @@
 package raftstore
 
 import (
-	"cmp"
 	"errors"
 
 	"weida/fsync"
@@ -24,10 +23,14 @@ type shardGroup interface {
 	// nodeChanged says that node n came or went; or, if n is this node, that the announced state of a node changed. It
 	// reports whether the group takes part in the round.
 	nodeChanged(n NodeID) bool
-	// ticked is called before a round in which n ticks passed. It reports whether the group takes part in the round.
-	ticked(n int) bool
-	// tick is called after such a round, and parks an idle group. It reports whether the group needs further ticks.
-	tick(n int) bool
+	// nodeSilent says that node n has been silent for some ticks. It reports whether the group takes part in the round.
+	nodeSilent(n NodeID, ticks int64) bool
+	// deadline is called after each round and each call of expired. It returns the host's tick at which the group needs
+	// a call of expired, or 0.
+	deadline() int64
+	// expired is called before a round, also for another deadline than the group's. It parks an idle group. It returns
+	// the work for which the group takes part in the round, or 0.
+	expired() workSet
 }
 
 // groupEnv is what all parts of a group share. Its fields do not change once the group has joined its shard.
@@ -80,8 +83,7 @@ type groupBase struct {
 	repairs   repairer
 	published publishedStatus
 
-	idleWrites idleWrites
-	appendedAt int64 // the host's tick; 0 before the first append
+	parking    parking
 	heavyUntil int64 // the host's tick; see noteWeight
 }
 
@@ -105,13 +107,12 @@ func (g *groupBase) init(e *groupEnv, onHalt func()) {
 // countWrite accounts for a successful append.
 func (g *groupBase) countWrite(size int64, inlineBodies int) {
 	clock := g.host.clock.Load()
-	g.shard.load.appendedAfter(clock-cmp.Or(g.appendedAt, clock), int64(g.host.o.ParkTicks), clock)
-	g.appendedAt, g.idleWrites.owed = clock, true
+	g.active()
+	g.shard.appends++
+	g.parking.needTurn = true
 	g.host.idle.appended(clock)
 	g.noteWeight(size, inlineBodies, clock)
-	if g.shard.busy() {
-		g.tasks.checkpoint.cancel() // the log is not idle any more
-	}
+	g.tasks.checkpoint.cancel() // the log is not idle any more
 	g.host.disk.spend(size)
 	g.host.inline.Add(uint64(inlineBodies))
 	g.state.writeSucceeded()
@@ -214,6 +215,14 @@ func (g *groupBase) publish(now int64) {
 		st.Damage, st.Damaged = g.repairs.status(now)
 	}
 	st.ReadOnly = g.state.readOnly()
+	st.Parked = g.parking.parked
+}
+
+// publishParked shows in Status that the log has parked, which happens outside of a round.
+func (g *groupBase) publishParked() {
+	g.published.mu.Lock()
+	defer g.published.mu.Unlock()
+	g.published.status.Parked = true
 }
 
 // Status implements Group.
@@ -243,25 +252,4 @@ func (g *groupBase) Stop() {
 func (g *groupBase) beginStop() {
 	g.proposals.inbox.close(groupError(g.id, ErrStopped))
 	g.handle.requestStop()
-}
-
-// park closes the log's files and frees idle memory. It returns false if it has to be called again. now is as
-// for publish.
-func (g *groupBase) park(now int64) bool {
-	err := g.log.Park()
-	if g.log.CheckpointDue() { // unless the rate limit delays it, it runs before the next call closes the files
-		g.scheduleCheckpoint()
-	}
-	switch {
-	case errors.Is(err, fsync.ErrPoisoned):
-		g.state.halt(err)
-		g.publish(now)
-		return true
-	case err != nil: // a flush is running, or the disk is too full to record one
-		return false
-	}
-	g.idleWrites.parked()
-	g.proposals.pending, g.proposals.accepted = nil, nil
-	g.proposals.inbox.shrink()
-	return true
 }

@@ -90,8 +90,8 @@ func (h *Host) Step() bool {
 	return h.transfers.Pool.RunInline() || worked
 }
 
-// Tick advances time by one tick (TickEvery in a started host). It sends the collected heartbeats and ticks the groups
-// that are awake. It never blocks, and idle groups add nothing to its cost.
+// Tick advances time by one tick (TickEvery in a started host). It sends the collected heartbeats and wakes the shards
+// that have deadlines. It never blocks, and idle groups add nothing to its cost.
 func (h *Host) Tick() {
 	clock := h.clock.Add(1)
 	h.monitor.tick()
@@ -99,8 +99,12 @@ func (h *Host) Tick() {
 	saturated := h.monitor.verdict().limits()
 	h.idle.tick(clock, saturated)
 	h.staging.Tick()
+	for _, s := range h.shards {
+		s.noteIdle(clock)
+	}
 	if h.o.Transport != nil {
 		h.sendBeats(true)
+		h.announceSilence()
 		h.expireOpening()
 		h.transfers.Tick()
 	}
@@ -173,7 +177,7 @@ func (h *Host) join(m shardGroup, err error) error {
 		return errors.Join(err, g.log.Close())
 	}
 	g.proposals.inbox.open()
-	g.handle.enqueue() // so that it parks even if it gets no work
+	g.handle.enqueue()
 	if g.log.Recovered().DamagedBodies > 0 {
 		h.ScrubSoon(g.id)
 	}

@@ -269,9 +269,9 @@ func TestInstallTombstone(t *testing.T) {
 	}
 	c.start(gone)
 	m := c.open(gone, 1, nil)
-	c.tick(3)
+	c.until("the install begins", func() bool { return c.group(gone, 1).bodies.install != nil })
 	in := c.group(gone, 1).bodies.install
-	if in == nil || len(in.pending) != 1 || !in.pending[0].Large {
+	if len(in.pending) != 1 || !in.pending[0].Large {
 		t.Fatalf("it does not wait for the large body: %+v", in)
 	}
 	lead.kvs[1].must(del("large"))

@@ -22,8 +22,6 @@ type logWriter struct {
 	planned   plannedEntry      // the proposal that raft was just given
 	held      []logAppend       // oldest first
 	replaced  Index             // first entry of the log that a held append replaces; 0 for none
-
-	commitWrites tickQuota
 }
 
 // plannedEntry is the entry that proposals became, from raft's Propose until it is appended.
@@ -233,46 +231,6 @@ func (w *logWriter) stores(entry wal.Mark) bool {
 	}
 	term, err := w.log.Term(entry.Index)
 	return err == nil && term == entry.Term
-}
-
-// Limits of writeCommitIndex, per tick.
-const (
-	commitWritesPerGroup = 4
-	commitWritesPerShard = 32
-)
-
-// writeCommitIndex writes the commit index alone, without a flush, and reports whether it did.
-//
-// A restarted replica tells committed entries from an uncommitted tail by the commit index in its log. Every append
-// carries that index, but no append follows the last entries of a burst. A replica that is over its quota or the
-// shard's writes at a later tick, or when it parks. Until then only the watermark file has the index (noteCommit), and
-// not every node has a file that outlives its process.
-func (w *logWriter) writeCommitIndex(commit Index, clock int64, shard *tickQuota) bool {
-	commit = w.recordableCommit(commit)
-	if commit <= w.log.CommitIndex() || w.holding() {
-		return false
-	}
-	if !w.commitWrites.left(clock, commitWritesPerGroup) || !shard.left(clock, commitWritesPerShard) {
-		return false
-	}
-	w.commitWrites.used++
-	shard.used++
-	// Nothing waits for this write. A poisoned log halts the replica in the next round, and other errors are retried.
-	return w.log.WriteCommitIndex(commit) == nil
-}
-
-// tickQuota counts how often something was done in the current tick.
-type tickQuota struct {
-	tick int64
-	used int
-}
-
-// left reports whether fewer than limit uses were counted in the tick now.
-func (q *tickQuota) left(now int64, limit int) bool {
-	if q.tick != now {
-		*q = tickQuota{tick: now}
-	}
-	return q.used < limit
 }
 
 // pendingResponses holds the responses of MsgStorageAppend until the append is durable: acknowledgements, votes, and

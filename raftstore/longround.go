@@ -9,21 +9,6 @@ import "go.etcd.io/raft/v3/raftpb"
 // longRoundTicks is the number of ticks within one round that makes it long.
 const longRoundTicks = 2
 
-// longRound times the heartbeats of a shard's long rounds. All times are ticks of the host.
-type longRound struct {
-	began  int64 // of the current round
-	sentAt int64
-}
-
-// heartbeatDue reports whether the current round has to send heartbeats now.
-func (l *longRound) heartbeatDue(clock, interval int64) bool {
-	if clock-l.began < longRoundTicks || clock-l.sentAt < interval {
-		return false
-	}
-	l.sentAt = clock
-	return true
-}
-
 // heartbeatIfLate may be called while Raft has a Ready left. Its messages then equal earlier ones that were delayed.
 func (r *replica) heartbeatIfLate() {
 	if r.handle.work != 0 { // otherwise the replica is being opened, on another goroutine than its shard's
@@ -32,10 +17,16 @@ func (r *replica) heartbeatIfLate() {
 }
 
 func (s *shard) heartbeatIfLate() {
-	if !s.long.heartbeatDue(s.host.clock.Load(), int64(s.host.o.HeartbeatTicks)) {
+	clock := s.host.clock.Load()
+	if clock-s.now < longRoundTicks {
 		return
 	}
-	for _, m := range s.awake {
+	s.progressAt.Store(clock)
+	if clock-s.longSentAt < int64(s.host.o.HeartbeatTicks) {
+		return
+	}
+	s.longSentAt = clock
+	for _, m := range s.members {
 		if r, ok := m.group.(*replica); ok {
 			r.heartbeat()
 		}

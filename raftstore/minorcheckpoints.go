@@ -40,7 +40,6 @@ func (g *groupBase) scheduleCheckpoint() {
 		minor.paidOff = max(minor.paidOff, now) + minorCheckpointTicks
 	}
 	c.schedule(now, &g.shard.checkpoints)
-	g.shard.waits.note(g.handle)
 }
 
 // resume schedules the checkpoints whose turn has come.
@@ -51,6 +50,7 @@ func (c *minorCheckpoints) resume(now int64) {
 		g.tasks.checkpoint.waitsForTurn = false
 		if g.state.running() && g.log.CheckpointDue() {
 			g.scheduleCheckpoint()
+			g.shard.timers.set(g.handle, earliest(g.handle.timer.at, g.handle.taskAt()))
 		}
 	}
 }

@@ -53,7 +53,7 @@ func TestLeadersWakeInTurnsForAReturnedNode(t *testing.T) {
 		c.tick(1)
 		awake := 0
 		for g := range c.groups {
-			if q := &c.group(c.nodes[0], g+1).quiescer; !q.quiescent && q.draining == 0 {
+			if q := &c.group(c.nodes[0], g+1).quiescer; !q.quiescent && !q.draining {
 				awake++
 			}
 		}

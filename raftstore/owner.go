@@ -195,6 +195,7 @@ func (o *owner) Reconfigure(Change) error { return groupError(o.id, ErrNoGroup) 
 
 // advance is step 2.
 func (o *owner) advance() {
+	o.parking.parked = false // the round may open files
 	o.advanceFlag()
 	if !o.advanceLog() {
 		return
@@ -361,26 +362,38 @@ func (o *owner) moved() {
 	o.proposals.freeAccepted()
 }
 
-func (o *owner) tick(n int) bool {
-	if o.state.ended() {
-		return false
+// deadline implements shardGroup.
+func (o *owner) deadline() int64 {
+	switch {
+	case o.state.ended():
+		return 0
+	case o.hard.paused || o.state.phase != phaseOpen || o.state.noSpaceErr != nil && o.snap.releases.any():
+		return o.shard.now + 1
 	}
-	o.handle.idle += n
-	if o.writing == nil || !o.writing.proposals[0].batch.Written {
-		o.hard.flag.tick(&o.flushes, n)
-	}
-	busy := o.busy() || o.writing != nil || o.hard.running != 0 || o.hard.flag.pending()
-	return busy || o.handle.idle <= o.shard.parkTicks() || !o.mayPark() || !o.park(0)
+	return earliest(o.parkAt(), o.hard.flag.dueAt(o.host))
 }
 
 func (o *owner) canWrite() bool {
 	return o.proposals.any() && !o.state.blocked(needsJob) && o.writing == nil && o.flagReady()
 }
 
-func (o *owner) ticked(int) bool {
-	paused := o.hard.paused
-	o.hard.paused = false
-	return paused || o.tasks.snapshotUrgent() || o.state.phase == phaseStopping || o.state.phase == phaseClosing
+// expired implements shardGroup.
+func (o *owner) expired() workSet {
+	if o.state.ended() {
+		return 0
+	}
+	if o.writing == nil || !o.writing.proposals[0].batch.Written {
+		o.hard.flag.tick(&o.flushes)
+	}
+	if o.hard.paused || o.tasks.snapshotUrgent() || o.state.phase != phaseOpen {
+		o.hard.paused = false
+		return workAll
+	}
+	busy := o.handle.work != 0 || o.busy() || o.writing != nil || o.hard.running != 0 || o.hard.flag.pending()
+	if !busy && o.mayPark() {
+		o.park(0)
+	}
+	return 0
 }
 
 func (o *owner) wrote() bool {
@@ -388,6 +401,8 @@ func (o *owner) wrote() bool {
 }
 
 func (o *owner) nodeChanged(n NodeID) bool { return n == o.host.o.Node }
+
+func (o *owner) nodeSilent(NodeID, int64) bool { return false }
 
 // ownerSnapshots is the snapshotHooks of an owner, whose snapshot holds only the machine's state.
 type ownerSnapshots struct{}

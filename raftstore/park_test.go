@@ -42,8 +42,8 @@ func TestPark(t *testing.T) {
 		r.settle()
 	}
 	for _, s := range r.host.shards {
-		if len(s.awake) != 0 || len(s.flushing) != 0 || s.needsTicks {
-			t.Fatalf("shard %d: %d awake, %d flushing", s.id, len(s.awake), len(s.flushing))
+		if s.timers.any() || len(s.flushing) != 0 || s.needsTicks {
+			t.Fatalf("shard %d: deadlines %v, %d flushing", s.id, s.timers.slots, len(s.flushing))
 		}
 	}
 	if n := openFiles(r); n != before {
@@ -107,7 +107,7 @@ func TestBusyGroupIsNotParked(t *testing.T) {
 		r.host.Tick()
 		r.run()
 	}
-	if len(r.host.shardOf(1).awake) != 1 {
+	if m.group.Status().Parked {
 		t.Fatal("parked with a flush outstanding")
 	}
 	r.settle()

@@ -6,27 +6,27 @@ import (
 	"weida/wal"
 )
 
-// An idle group quiesces: its replicas are not ticked and send nothing.
+// A replica is working or quiescent. A quiescent one gets no ticks and sends nothing.
 //
 //	leader                                                follower
-//	idle for an election timeout, everything committed,
-//	every member that is up has it all ──▶ quiesce{term, last} ──▶ same log? yes: not ticked any more
-//	not ticked any more                ◀── MsgHeartbeatResp ◀───────────────  no: the response wakes the leader
+//	has waited for nothing for two ticks: all is applied,
+//	every member that is up has it all ──▶ quiesce{term, last} ──▶ same log? yes: commits it, and is quiescent
+//	is quiescent                       ◀── a response ◀─────────────────────  no: that wakes the leader
+//	                                   ◀── a request ◀─────────────────────── no frame for half an election timeout
 //
-// A raft message, a proposal or a configuration change wakes a replica. So does a node that comes or goes: the liveness
-// of nodes replaces the heartbeats of all their groups. When the leader's node is gone, the followers forget the
-// leader, because they would refuse to vote otherwise. Their elections then choose the one that campaigns.
+// A raft message, a proposal or a configuration change wakes a replica. So does a node that comes, goes or falls silent:
+// the liveness of nodes replaces the heartbeats of all their groups. When the leader's node is gone, the followers
+// forget the leader, because they would refuse to vote otherwise. Their elections then choose the one that campaigns.
 
 const (
-	// quiesceDrainTicks is how long a leader stops ticking raft before it quiesces, so that its last heartbeats, which
-	// leave at the next tick, get their responses first.
-	quiesceDrainTicks = 2
-	// roundEveryTicks is the longest that a ticking replica stays out of rounds, unless its shard is busy or
-	// it has no leader.
-	roundEveryTicks = 5
+	// quiesceTicks is how long a leader waits for nothing before it quiesces. A busy queue has its next message by then.
+	// Raft gets no ticks meanwhile, so that the last heartbeats, which leave at the next tick, get their responses first.
+	quiesceTicks = 2
+	// inUseTimeouts is for how many election timeouts a group counts as in use after a proposal.
+	inUseTimeouts = 3
 )
 
-// quiescer counts a replica's idle time, and decides when it stops ticking and when it closes its files.
+// quiescer decides whether a replica is quiescent. All times are ticks of the replica, unless they say otherwise.
 type quiescer struct {
 	raft    *raftNode
 	writer  *logWriter
@@ -35,15 +35,29 @@ type quiescer struct {
 	lead    *leadership
 	clock   *atomic.Int64 // the host's
 
-	idle      int  // ticks since the last work
-	draining  int  // consecutive ticks in which the leader could have quiesced; at most quiesceDrainTicks
-	quiescent bool // raft is not ticked
-	parked    bool // the log's files are closed
-	unused    bool // no proposal has come since the replica was opened or a node woke it, so it need not wait to quiesce
+	quiescent  bool
+	inUseUntil int64 // a tick of the host
+
+	// of a leader
+	draining   bool  // it waits for nothing, and is not quiescent yet
+	drainedAt  int64 // when it may quiesce
+	drainIndex Index // its last index when it began to drain
+	askedUntil int64 // a member has asked for heartbeats, so it does not drain before this
 }
 
-// active notes that the replica did some work.
-func (q *quiescer) active() { q.idle, q.parked = 0, false }
+// used notes a proposal, or an append that holds one.
+func (q *quiescer) used() { q.inUseUntil = q.clock.Load() + inUseTimeouts*q.peers.election }
+
+// inUse reports whether the group has had a proposal lately, so that a client may soon wait for it.
+func (q *quiescer) inUse() bool { return q.clock.Load() < q.inUseUntil }
+
+// priority returns the priority of a transfer that cannot wait long.
+func (q *quiescer) priority() priority {
+	if q.inUse() {
+		return priorityInUse
+	}
+	return priorityIdle
+}
 
 // suspended reports whether raft gets no ticks. A removed replica becomes quiescent at once.
 func (q *quiescer) suspended() bool {
@@ -51,34 +65,32 @@ func (q *quiescer) suspended() bool {
 	return q.quiescent
 }
 
-// idleEnough reports whether a leader has been idle for long enough to quiesce.
-func (q *quiescer) idleEnough() bool { return q.unused || int64(q.idle) >= q.peers.election }
-
-// leaderMay reports whether this replica leads, is idle, and has replicated and applied everything. If it has not, the
-// drain begins anew. busy says that the replica has other work in progress.
-func (q *quiescer) leaderMay(busy bool, applied Index, now int64) bool {
-	if !busy && q.idleEnough() && q.lead.active() && !q.members.changing() && q.writer.idle() {
-		last := q.writer.log.Last().Index
-		if q.raft.commit == last && applied == last && q.peers.allCaughtUp(last, now) && !q.raft.transferring() {
-			return true
-		}
+// drain updates draining. busy says that the replica has other work in progress.
+func (q *quiescer) drain(busy bool, applied Index, now int64) {
+	was := q.draining
+	q.draining = !q.quiescent && !busy && now >= q.askedUntil && q.leaderMay(applied, now)
+	if q.draining && (!was || q.drainIndex != applied) {
+		q.drainedAt, q.drainIndex = now+quiesceTicks, applied
 	}
-	q.draining = 0
-	return false
 }
 
-// followerMay reports whether a follower's log equals that of a leader which quiesces at the entry last. It also
-// returns the index that the follower may commit. gated says that an append waits at the gate.
-//
-// A leader quiesces only after it has committed an entry of its own term, so last.Term is the leader's term. The
-// follower commits last only if it stores that entry, because a leader of the first release also sends the frame to
-// members whose logs differ from its own.
-func (q *quiescer) followerMay(leader ReplicaID, last wal.Mark, gated bool) (equal bool, commit Index) {
-	if !q.writer.stores(last) {
-		return off.quiesceEqual, 0
+// leaderMay reports whether this replica leads, and has replicated and applied everything.
+func (q *quiescer) leaderMay(applied Index, now int64) bool {
+	if !q.lead.active() || q.members.changing() || !q.writer.idle() {
+		return false
 	}
+	last := q.writer.log.Last().Index
+	return q.raft.commit == last && applied == last && (q.peers.allCaughtUp(last, now) || off.quiesceCaughtUp) &&
+		!q.raft.transferring()
+}
+
+// followerMay reports whether a follower that stores the entry last has the log of a leader which quiesces there. gated
+// says that an append waits at the gate.
+//
+// A leader quiesces only after it has committed an entry of its own term, so last.Term is the leader's term.
+func (q *quiescer) followerMay(leader ReplicaID, last wal.Mark, gated bool) bool {
 	return off.quiesceEqual || last.Term == q.raft.term && q.raft.leader() == leader &&
-		q.writer.log.Last().Index == last.Index && q.writer.idle() && !gated, last.Index
+		q.writer.log.Last().Index == last.Index && q.writer.idle() && !gated
 }
 
 // wakesFollower reports whether a follower must wake because node n came or went: n holds its leader, or it is
@@ -88,35 +100,10 @@ func (q *quiescer) wakesFollower(n NodeID) bool {
 	return known && leader == n || !known && q.quiescent
 }
 
-// priority returns the priority of a transfer that cannot wait long.
-func (q *quiescer) priority() priority {
-	if q.quiescent || q.unused {
-		return priorityIdle
-	}
-	return priorityInUse
-}
-
-// parkDue reports whether a replica without work has to close its files.
-func (q *quiescer) parkDue(parkTicks int) bool { return !q.parked && q.idle > parkTicks }
-
-// drain counts n ticks in which the leader could quiesce, and reports whether it has become quiescent.
-func (q *quiescer) drain(n int) bool {
-	if q.draining += n; q.draining > quiesceDrainTicks {
-		q.draining, q.quiescent, q.unused = 0, true, false
-	}
-	return q.quiescent
-}
-
-// wakeForNode ends quiescence because a node has come or gone. That is no sign of further work.
-func (q *quiescer) wakeForNode() {
-	q.unused = q.unused || q.quiescent
-	q.wake()
-}
-
 // wake ends quiescence.
 func (q *quiescer) wake() {
 	if q.quiescent {
-		q.quiescent, q.idle = false, 0
+		q.quiescent = false
 		q.peers.wake(q.clock.Load())
 	}
 }

@@ -1,8 +1,9 @@
 package raftstore
 
 import (
-	"sync/atomic"
 	"testing"
+
+	"go.etcd.io/raft/v3/raftpb"
 
 	"weida/fsync/memfs"
 	"weida/raftstore/internal/codec"
@@ -22,6 +23,28 @@ func quiescentCluster(t *testing.T, seed uint64) (c *cluster, lead *node) {
 	return c, lead
 }
 
+// withDeadline counts the groups of a host that wait for a tick.
+func withDeadline(h *Host) (n int) {
+	for _, s := range h.shards {
+		for _, slot := range s.timers.slots {
+			n += len(slot)
+		}
+	}
+	return n
+}
+
+// isNodeBeat reports whether a packet is a node's beat without any heartbeat of a group.
+func isNodeBeat(p *packet) bool {
+	groups := 0
+	_, err := codec.ParseBeats(p.data, func(GroupID, *raftpb.Message) { groups++ })
+	return p.kind == "beat" && err == nil && groups == 0
+}
+
+// isQuiesce reports whether a packet holds just a quiesce frame.
+func isQuiesce(p *packet) bool {
+	return p.kind == "raft" && len(p.frames) == 1 && withoutHistory(p.frames[0])[0] == codec.QuiesceFrame
+}
+
 // An idle group is not ticked and sends nothing, however many groups there are.
 func TestQuiesce(t *testing.T) {
 	c := newCluster(t, 3, 31)
@@ -34,18 +57,20 @@ func TestQuiesce(t *testing.T) {
 	}
 	c.tick(60)
 	for _, n := range c.nodes {
-		for _, s := range n.host.shards {
-			if len(s.awake) > 0 {
-				t.Errorf("node %d ticks %d groups", n.id, len(s.awake))
-			}
+		if timed := withDeadline(n.host); timed > 0 {
+			t.Errorf("node %d ticks %d groups", n.id, timed)
 		}
 	}
 	c.drop = func(p *packet) bool {
-		t.Errorf("node %d says %s to node %d", p.from, p.kind, p.to)
+		if !isNodeBeat(p) {
+			t.Errorf("node %d says %s to node %d", p.from, p.kind, p.to)
+		}
 		return false
 	}
 	for range 50 {
-		c.tickAll()
+		for c.tickAll(); len(c.net) > 0; {
+			c.deliver(0)
+		}
 		for _, n := range c.nodes {
 			if n.host.Step() {
 				t.Fatalf("node %d works", n.id)
@@ -108,38 +133,29 @@ func TestQuiescentLeaderRestarts(t *testing.T) {
 	}
 }
 
-// A quiesce frame that arrives after the group has woken is ignored. A follower that obeyed it would never notice a
-// silent leader.
+// A quiesce frame that arrives after the group has woken is ignored. A follower that obeyed it would not notice that
+// its leader has stepped down.
 func TestLateQuiesceFrame(t *testing.T) {
 	c, lead := threeNodes(t, 35)
 	var late []packet
 	c.drop = func(p *packet) bool {
-		if p.kind == "raft" && len(p.frames) == 1 && withoutHistory(p.frames[0])[0] == codec.QuiesceFrame {
+		if isQuiesce(p) {
 			late = append(late, *p)
 			return true
 		}
 		return false
 	}
-	for len(late) < 2 {
-		c.tick(1)
-	}
+	lead.kvs[1].must(note("before"))
+	c.until("both frames are held back", func() bool { return len(late) == 2 })
 	c.drop = nil
 	lead.kvs[1].must(note("work"))
 	c.settle()
 	c.net = append(c.net, late...)
 	c.settle()
 	for _, n := range c.rest(lead) {
-		c.cut[[2]NodeID{lead.id, n.id}] = true // it is not down, it is silent
-	}
-	var next *node
-	for range 60 {
-		c.tick(1)
-		if next = c.leads(1); next != nil && next != lead {
-			break
+		if c.replication(n).Quiesced {
+			t.Errorf("node %d has obeyed the frame", n.id)
 		}
-	}
-	if next == nil || next == lead {
-		t.Error("nobody noticed that the leader is silent")
 	}
 }
 
@@ -184,8 +200,8 @@ func TestProgressAgesWhileQuiescent(t *testing.T) {
 	c.settle()
 	c.crash(gone, false, 0)
 	c.settle()
-	c.tick(10)
-	if away, _ := rows(); c.replication(lead).Quiesced || away.HeardTicks < 9 || away.CaughtUpTicks != away.HeardTicks {
+	c.tick(1)
+	if away, _ := rows(); c.replication(lead).Quiesced || away.HeardTicks != 1 || away.CaughtUpTicks != 1 {
 		t.Errorf("it had everything and is silent, in a group that is awake: %+v", away)
 	}
 	for _, what := range []string{"had everything", "missed something"} {
@@ -215,12 +231,59 @@ func TestProgressAgesWhileQuiescent(t *testing.T) {
 	}
 }
 
-func TestQuiescerDrainsFirst(t *testing.T) {
-	q := quiescer{unused: true, peers: &peers{election: 10}, clock: new(atomic.Int64)}
-	if !q.idleEnough() || q.drain(quiesceDrainTicks) || !q.drain(1) {
-		t.Fatalf("an unused group must quiesce right after its heartbeats have drained: %+v", q)
+// A follower whose quiesce frame is lost asks for another, and keeps its leader meanwhile.
+func TestLostQuiesceFrame(t *testing.T) {
+	c, lead := quiescentCluster(t, 39)
+	lead.kvs[1].must(note("work"))
+	c.settle()
+	c.drop = isQuiesce
+	c.tick(quiesceTicks)
+	c.drop = nil
+	for range ElectionTicksDefault + 2 {
+		c.tick(1)
+		for _, n := range c.nodes {
+			if n.kvs[1].leader.Node != lead.id {
+				t.Fatalf("node %d has lost its leader", n.id)
+			}
+		}
 	}
-	if q.wake(); q.quiescent || q.idleEnough() {
-		t.Errorf("a woken group must be idle for an election timeout again: %+v", q)
+	c.same(1, true)
+	for _, n := range c.nodes {
+		if !c.replication(n).Quiesced {
+			t.Errorf("node %d is not quiescent", n.id)
+		}
+	}
+}
+
+// A member that is up and has missed the last append keeps its leader working until it has that entry.
+func TestLaggingMemberKeepsTheLeaderWorking(t *testing.T) {
+	c, lead := quiescentCluster(t, 40)
+	c.drop = func(p *packet) bool { return p.to == c.rest(lead)[0].id && p.kind != "beat" }
+	lead.kvs[1].must(note("missed"))
+	c.settle()
+	c.tick(2 * quiesceTicks)
+	c.drop = nil
+	c.tick(ElectionTicksDefault)
+	c.same(1, true)
+}
+
+// The group quiesces after every message and stays so, whatever the configured times.
+func TestQuiesceWithOtherTimeouts(t *testing.T) {
+	for _, ticks := range [][2]int{{3, 1}, {6, 2}, {30, 10}, {100, 1}} {
+		c := newClusterWith(t, 3, 41, HostOptions{Shards: 1, ElectionTicks: ticks[0], HeartbeatTicks: ticks[1]})
+		c.openAll(1, 3)
+		lead := c.leader(1)
+		c.tick(3 * ticks[0])
+		lead.kvs[1].must(note("work"))
+		c.settle()
+		c.tick(quiesceTicks)
+		for range 3 * ticks[0] {
+			for _, n := range c.nodes {
+				if rep := c.replication(n); !rep.Quiesced || rep.Leader.Node != lead.id {
+					t.Fatalf("%v: node %d: %+v", ticks, n.id, rep)
+				}
+			}
+			c.tick(1)
+		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"weida/raftstore/internal/base"
 	"weida/raftstore/internal/codec"
 	"weida/raftstore/internal/transfer"
 )
@@ -36,6 +37,9 @@ type nodeState struct {
 	electingUntil int64
 	// openingUntil is the tick at which the node's announcement that it opens its groups expires; 0 if there is none.
 	openingUntil int64
+	// beats says that the node has reported the progress of its shards in this epoch, last at the tick aliveAt.
+	beats   bool
+	aliveAt int64
 }
 
 // epochOf returns the present epoch of a node, and whether it is up.
@@ -96,7 +100,7 @@ func (h *Host) PeerUp(n NodeID, incarnation uint64) {
 	}
 	changed := !s.up || s.incarnation != incarnation
 	if changed {
-		s.up, s.incarnation, s.disk, s.openingUntil = true, incarnation, 0, 0
+		s.up, s.incarnation, s.disk, s.openingUntil, s.beats = true, incarnation, 0, 0, false
 		s.epoch++
 		s.electingUntil = h.clock.Load() + int64(h.o.ElectionTicks)
 	}
@@ -118,7 +122,7 @@ func (h *Host) PeerDown(n NodeID) {
 	s := h.nodes.list[n]
 	changed := s != nil && s.up
 	if changed {
-		s.up, s.disk, s.openingUntil = false, 0, 0
+		s.up, s.disk, s.openingUntil, s.beats = false, 0, 0, false
 		s.epoch++
 	}
 	h.nodes.mu.Unlock()
@@ -131,7 +135,7 @@ func (h *Host) PeerDown(n NodeID) {
 // announceChange tells every shard that the state of a node has changed.
 func (h *Host) announceChange(n NodeID) {
 	for _, s := range h.shards {
-		s.nodeChanged(n)
+		s.nodeChanged(nodeChange{node: n})
 	}
 }
 
@@ -251,6 +255,9 @@ func (h *Host) ReceiveBeat(from NodeID, data []byte) {
 	}
 	h.receiveDiskState(from, disk)
 	h.receiveOpening(from, disk)
+	if disk&base.NodeAlive != 0 {
+		h.receiveAlive(from)
+	}
 }
 
 // inboundMessage is a decoded Raft message, notice, recovery frame, state hash or refusal from a peer.

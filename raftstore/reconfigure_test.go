@@ -398,10 +398,6 @@ func checkJointEndIsDurable(t *testing.T, kill bool) {
 	c, lead := threeNodes(t, 30)
 	alone := []Member{{Replica: replicaOn(lead.id), Node: lead.id}}
 	c.reconfigure(lead, alone)
-	if kill { // the commit index is not written alone
-		shard := c.group(lead, 1).shard
-		shard.commitWrites = tickQuota{tick: lead.host.clock.Load(), used: commitWritesPerShard}
-	}
 	over := func() bool {
 		rep := c.replication(lead)
 		return !rep.Joint && len(rep.Committed) == 1

@@ -83,7 +83,7 @@ func TestDamagedBodyComesBack(t *testing.T) {
 				n = c.rest(lead)[0]
 			}
 			c.tick(60) // the group is quiescent, and parked
-			if r := c.group(n, 1); !r.quiescer.quiescent || !r.quiescer.parked {
+			if r := c.group(n, 1); !r.quiescer.quiescent || !r.parking.parked {
 				t.Fatal("it is not quiescent")
 			}
 			term := lead.kvs[1].term

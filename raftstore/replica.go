@@ -47,7 +47,7 @@ type replica struct {
 	members    membership
 	peers      peers
 	quiescer   quiescer
-	saver      tickSaver
+	timer      replicaTimer
 	election   election
 	ranking    ranking
 	transfer   transferSlot
@@ -59,8 +59,8 @@ type replica struct {
 	conflict         *Conflict // with another log; nil once the replica follows a leader
 	reportedConflict Index     // of the last event about a conflict
 
-	now           int64 // ticks since the replica was opened, except while it is quiescent and parked
-	ticks         int   // not yet given to raft
+	now           int64 // ticks since the replica was opened, except while it needs none
+	ticks         int   // of this round
 	proposePaused bool  // raft takes no proposals; they are retried at the next tick or commit
 
 	// of the current round

@@ -34,7 +34,7 @@ type cluster struct {
 	streams   int
 	opts      HostOptions
 	prompt    bool // ReplicaOptions.Prompt of every replica
-	unused    bool // new groups may quiesce at once; otherwise they start awake, like groups in use
+	unused    bool // new groups do not count as in use
 	written   bool // the machines propose written entries
 }
 
@@ -150,7 +150,7 @@ func (c *cluster) open(nd *node, g GroupID, gen *Genesis) *kv {
 	}
 	nd.kvs[g] = m
 	if !c.unused {
-		c.group(nd, g).quiescer.unused = false
+		c.group(nd, g).quiescer.used()
 	}
 	return m
 }

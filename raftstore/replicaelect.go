@@ -81,7 +81,7 @@ func (r *replica) updateElection() bool {
 		return false
 	case e.phase == settled:
 		e.begin(r.now)
-		e.inUse = !r.quiescer.unused
+		e.inUse = r.quiescer.inUse()
 		if state == raft.StatePreCandidate { // Raft's timer has run out
 			e.beginPreVote(r.now)
 		}
@@ -114,11 +114,10 @@ func (r *replica) receiveCandidate(from NodeID, m *raftpb.Message) {
 		return
 	}
 	term, vote := r.raft.term, r.writer.hard.want.Vote
-	r.saver.withheld = 0 // the message may reset the election timer
 	r.raft.step(m)
 	r.ready()
 	electing, candidate := r.updateElection(), Member{Replica: ReplicaID(m.GetFrom()), Node: from}
-	switch leader, follows := r.members.conf.find(r.raft.leader()); {
+	switch {
 	case m.GetType() == raftpb.MsgVote:
 		r.host.sawElection(from)
 		if electing && (r.raft.term != term || r.writer.hard.want.Vote != vote) {
@@ -130,9 +129,9 @@ func (r *replica) receiveCandidate(from NodeID, m *raftpb.Message) {
 		if order < 0 || Term(m.GetTerm()) > term {
 			r.election.preVoteSeen(r.now, candidate, order, candidate.Replica < r.rid)
 		}
-	case follows && !r.raft.isLeader():
+	case !r.raft.isLeader():
 		// The pre-vote has woken this follower. A leader that is alive must wake too, or the follower would time out.
-		r.sender.sendCampaignRequest(leader)
+		r.askLeader()
 	}
 }
 
@@ -149,8 +148,12 @@ func (r *replica) countsPreVote(from NodeID, m *raftpb.Message) bool {
 	return r.updateElection() && r.raft.soft.RaftState == raft.StatePreCandidate && r.election.preVoteGranted(r.now)
 }
 
-// receiveCampaignRequest handles the request of a voter at whose node a client waits.
+// receiveCampaignRequest handles the request of a voter at whose node a client waits, or of a follower that wants
+// heartbeats.
 func (r *replica) receiveCampaignRequest() {
+	if r.raft.isLeader() {
+		r.quiescer.askedUntil = r.now + 2*r.sender.heartbeat
+	}
 	if r.ready(); r.updateElection() {
 		r.election.request(r.now)
 		r.election.takeTurn(r.now)

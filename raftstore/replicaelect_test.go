@@ -90,7 +90,7 @@ func (c *crowd) boot(nodes ...*node) {
 		for g := range c.groups {
 			c.open(n, g+1, nil)
 			r := c.group(n, g+1)
-			r.ranking.preferred, r.quiescer.unused = c.meantToLead(g+1).self, true
+			r.ranking.preferred, r.quiescer.inUseUntil = c.meantToLead(g+1).self, 0
 		}
 	}
 }
@@ -358,7 +358,7 @@ func TestGroupsWithoutPeersSleep(t *testing.T) {
 	c.crashAll(false)
 	c.boot(c.nodes[0])
 	c.tick(30)
-	if awake := len(c.nodes[0].host.shards[0].awake); awake > 0 {
+	if awake := withDeadline(c.nodes[0].host); awake > 0 {
 		t.Errorf("%d groups are ticked", awake)
 	}
 	c.boot(c.nodes[1])

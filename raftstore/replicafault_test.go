@@ -210,7 +210,7 @@ func TestConflict(t *testing.T) {
 	for range 100 {
 		c.tickAll()
 		c.pump(func(n *node) bool { return n != victim })
-		if next = c.leads(1); next != lead {
+		if next = c.leads(1); next != nil && next != lead {
 			break
 		}
 	}

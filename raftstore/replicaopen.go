@@ -108,7 +108,6 @@ func newReplica(h *Host, id GroupID, log *wal.Log, m Machine, o *ReplicaOptions)
 	r.raft.storage = raftLog{log: log, host: h, conf: r.members.conf, members: &r.members, snapshots: &r.snap}
 	r.lead.group, r.lead.raft, r.lead.members = id, &r.raft, &r.members
 	r.writer.log = log
-	r.saver = newTickSaver(&h.o, o.Prompt)
 	r.divergence = divergenceCheck{raft: &r.raft, writer: &r.writer}
 	r.history.allowed = h.o.Compare
 	r.states = stateCheck{groupEnv: r.groupEnv, state: &r.state, members: &r.members, sender: &r.sender, snap: &r.snap}
@@ -194,7 +193,6 @@ func (r *replica) start(g *Genesis, created bool) error {
 		r.ranking.preferred = g.Members[0].Replica
 		r.election.owesPreVote = r.ranking.preferred != r.rid
 	}
-	r.quiescer.unused = true
 	r.states.opened = true
 	return r.state.haltErr
 }

@@ -49,8 +49,8 @@ func TestFirstFounderIsLate(t *testing.T) {
 	}
 }
 
-// An unused new group quiesces without waiting for an election timeout. One that had a proposal waits.
-func TestUnusedGroupQuiescesAtOnce(t *testing.T) {
+// A new group quiesces without waiting for an election timeout, whether or not it had a proposal.
+func TestNewGroupQuiescesAtOnce(t *testing.T) {
 	for _, used := range []bool{false, true} {
 		c := newCluster(t, 3, 43)
 		c.unused = true
@@ -59,10 +59,10 @@ func TestUnusedGroupQuiescesAtOnce(t *testing.T) {
 		if used {
 			lead.kvs[1].must(note("work"))
 		}
-		c.tick(quiesceDrainTicks + 3)
+		c.tick(quiesceTicks + 3)
 		for _, n := range c.nodes {
-			if quiescent := c.replication(n).Quiesced; quiescent == used {
-				t.Errorf("used: %v; node %d is quiescent: %v", used, n.id, quiescent)
+			if !c.replication(n).Quiesced {
+				t.Errorf("used: %v; node %d is not quiescent", used, n.id)
 			}
 		}
 		c.crash(lead, true, memfs.KeepNone)

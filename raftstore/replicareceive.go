@@ -167,9 +167,6 @@ func (r *replica) receiveRaft(in *inboundMessage) (cost int) {
 	if !r.members.checkMessage(m, in.from) {
 		return 0
 	}
-	if m.GetType() == raftpb.MsgHeartbeatResp && !m.GetReject() && r.raft.isLeader() {
-		r.quiescer.wakeForNode() // it may only be late, and the responses to further heartbeats would be late too
-	}
 	r.quiescer.wake()
 	switch m.GetType() {
 	case raftpb.MsgApp:
@@ -206,6 +203,7 @@ func (r *replica) receiveRaft(in *inboundMessage) (cost int) {
 		if r.history.inUse() {
 			r.leaders.limitCommit(m, r.raft.commit)
 		}
+		r.heard(Term(m.GetTerm()))
 	case raftpb.MsgVote, raftpb.MsgPreVote:
 		if r.leaders.forgot() {
 			return 0
@@ -220,16 +218,22 @@ func (r *replica) receiveRaft(in *inboundMessage) (cost int) {
 		}
 	default:
 	}
-	r.saver.withheld = 0 // the message may reset the election timer
 	r.raft.step(m)
 	return 0
+}
+
+// heard is called before raft gets an append or a heartbeat of a term.
+func (r *replica) heard(term Term) {
+	if term >= r.raft.term {
+		r.timer.heard(r.now)
+	}
 }
 
 // receiveAppend offers the gate an append of the leader, or of the log that a recovering replica copies.
 func (r *replica) receiveAppend(m *raftpb.Message) (cost int) {
 	r.machine.LeaderCommitted(Index(m.GetCommit()))
 	if list := m.GetEntries(); len(list) > 0 && !beginsTerm(list[len(list)-1]) {
-		r.quiescer.unused = false
+		r.quiescer.used()
 	}
 	return r.gate.offer(m, r.admit)
 }
@@ -275,6 +279,7 @@ func (r *replica) admit(m *raftpb.Message) (cost int, rest *raftpb.Message) {
 			}
 		}
 		head, tail := split(m, n)
+		r.heard(Term(head.GetTerm()))
 		r.raft.step(head)
 		r.ready()
 		if cost += int(size); r.state.halted() {
@@ -287,13 +292,24 @@ func (r *replica) admit(m *raftpb.Message) (cost int, rest *raftpb.Message) {
 
 // receiveQuiesce quiesces a follower whose log equals the leader's. The frame is stepped as a heartbeat. Only a
 // follower that keeps ticking sends the response, which wakes the leader.
+//
+// The leader sends the frame only to members that have acknowledged the entry last. One that lacks it commits nothing,
+// and asks for real heartbeats, which show whether it has lost entries.
 func (r *replica) receiveQuiesce(from ReplicaID, last wal.Mark) {
-	equal, commit := r.quiescer.followerMay(from, last, len(r.gate.waiting) > 0)
+	stored, commit := r.writer.stores(last), Index(0)
+	if stored {
+		commit = last.Index
+	}
+	equal := (stored || off.quiesceEqual) && r.quiescer.followerMay(from, last, len(r.gate.waiting) > 0)
 	r.sender.muted = equal
+	r.heard(last.Term)
 	r.raft.stepCommit(from, r.rid, last.Term, commit)
 	r.ready()
 	r.sender.muted = false
 	r.quiescer.quiescent = equal && !r.state.halted()
+	if !stored && !equal {
+		r.askLeader()
+	}
 }
 
 // sendKnown tells a candidate which configuration entry is applied here. A candidate that has missed the end of a joint
@@ -366,7 +382,7 @@ func (r *replica) receiveRecovery(in *inboundMessage) (cost int) {
 		return 0
 	}
 	if f.Kind == codec.RecoveryPull {
-		r.quiescer.active() // reading may open files
+		r.active() // reading may open files
 		return r.source.servePull(in.from, f)
 	}
 	if r.recovering != nil {

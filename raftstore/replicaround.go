@@ -17,7 +17,7 @@ import (
 
 // advance is step 2: it sends the responses whose appends and hard state have become durable.
 func (r *replica) advance() {
-	r.endSkip()
+	r.passTime()
 	if r.handle.work&(workFlush|workWritten|workOther) == 0 && r.members.recorded {
 		return
 	}
@@ -97,6 +97,7 @@ func (r *replica) writeAll(p *plan, budget int) (cost int) {
 	}
 	if r.bodies.committing() { // raft must not be stepped, so the messages and ticks are dropped
 		r.inbound, r.ticks = r.received.take(r.inbound), 0
+		r.timer.raftAt = r.now
 		return 0
 	}
 	r.writer.retryHeld(r.write)
@@ -106,7 +107,7 @@ func (r *replica) writeAll(p *plan, budget int) (cost int) {
 	}
 	r.states.collect()
 	cost += r.retryGate()
-	r.tickRaft()
+	r.tick()
 	if !routine || r.disks.concerned() {
 		r.disks.transferIfDegraded(r.now)
 		r.ready()
@@ -166,7 +167,7 @@ func (r *replica) beginChange() {
 	case c.TransferTo != 0:
 		if r.canTakeOver(c.TransferTo) {
 			r.raft.transferLeadership(c.TransferTo)
-			r.quiescer.active()
+			r.active()
 		}
 	case !r.members.changing() && !r.writer.holding():
 		if err := r.reserve(changeBytes); errors.Is(err, wal.ErrNotReady) {
@@ -174,7 +175,7 @@ func (r *replica) beginChange() {
 		} else if err == nil {
 			r.ready()
 			r.raft.proposeChange(changeTo(r.members.conf, c.Members))
-			r.quiescer.active()
+			r.active()
 		}
 	}
 	r.ready()
@@ -207,7 +208,7 @@ func (r *replica) stepRecovery() {
 		return
 	}
 	r.recovering = nil
-	r.quiescer.active()
+	r.active()
 	c.end()
 }
 
@@ -220,7 +221,7 @@ func (r *replica) endWrites(cost int) {
 	}
 	r.bodies.expect(len(r.gate.waiting) > 0 || r.repairs.active())
 	if cost > 0 {
-		r.quiescer.active()
+		r.active()
 	}
 }
 
@@ -242,7 +243,7 @@ func (r *replica) proposeAll(p *plan, budget int) (cost int) {
 		return 0
 	}
 	r.quiescer.wake()
-	r.quiescer.unused = false
+	r.quiescer.used()
 	if !r.lead.active() {
 		r.proposals.refuseAll(r.lead.notLeader())
 		return 0
@@ -385,7 +386,6 @@ func (r *replica) write(a *logAppend) bool {
 		} else {
 			r.appended = true
 		}
-		r.saver.appended(r.now, r.shard.busy())
 		size := b.app.Size()
 		r.countWrite(size, len(b.app.Bodies))
 		r.bodies.fetcher.Appended(int(size))
@@ -421,23 +421,16 @@ func (r *replica) write(a *logAppend) bool {
 	return true
 }
 
-// writeCommitIndex brings the commit index in the log up to date.
+// writeCommitIndex writes the commit index of a prompt group alone, without a flush. Any other group leaves it to its
+// next append, or writes it when it parks. Until then only the watermark file has the index; see noteCommit.
 func (r *replica) writeCommitIndex() {
-	if r.shard.busy() && !r.sender.prompt && r.now-r.saver.last <= int64(r.host.o.ParkTicks) {
-		return // the next append carries it
-	}
-	if !r.state.running() || r.bodies.install != nil || r.state.blocked(needsJob|diskFull) ||
-		r.writer.recordableCommit(r.raft.commit) <= r.log.CommitIndex() {
+	if !r.sender.prompt || !r.state.running() || r.bodies.install != nil || r.state.blocked(needsJob|diskFull) {
 		return
 	}
-	clock := r.host.clock.Load()
-	permitted := r.sender.prompt || r.idleWrites.permit(&r.host.idle, clock)
-	if !permitted { // the next append carries it, or the log writes it when it parks
-		r.idleWrites.owed, r.quiescer.parked = true, false
-		return
-	}
-	if r.writer.writeCommitIndex(r.raft.commit, clock, &r.shard.commitWrites) {
-		r.quiescer.parked = false
+	commit := r.writer.recordableCommit(r.raft.commit)
+	// Nothing waits for this write. A poisoned log halts the replica in the next round, and other errors are retried.
+	if commit > r.log.CommitIndex() && !r.writer.holding() && r.log.WriteCommitIndex(commit) == nil {
+		r.active()
 	}
 }
 
@@ -477,7 +470,7 @@ func (r *replica) apply(p *plan) {
 	}
 	r.applies = r.applies[:0]
 	r.raft.storage.applied(r.last.Index)
-	r.quiescer.active()
+	r.active()
 }
 
 // applyOne gives one committed entry to the machine, which sees a configuration change as an entry without items.
@@ -551,7 +544,7 @@ func (r *replica) beginTask() {
 		r.log.Committed(r.writer.recordableCommit(r.raft.commit))
 	}
 	r.tasks.begin()
-	r.quiescer.parked = r.quiescer.parked && r.tasks.idle() // a job opens files again
+	r.parking.parked = r.parking.parked && r.tasks.idle() // a job opens files again
 }
 
 // canWrite implements shardGroup.

@@ -4,43 +4,109 @@ import "go.etcd.io/raft/v3"
 
 // This file holds what a replica does when time passes, and when a node comes or goes.
 
-// ticked implements shardGroup. If nothing else is waiting, it ticks raft outside the round: with a thousand active
-// groups, a round for each at every tick would cost more than their messages do.
-func (r *replica) ticked(n int) bool {
-	r.endSkip()
-	r.now += int64(n)
-	if r.quiescer.quiescent && !r.repairs.active() && !r.writer.hard.paused {
-		return false
-	}
-	r.ticks += n
-	periodic := r.now%roundEveryTicks == 0 && !r.shard.busy() && r.election.phase == settled
-	if r.handle.work != 0 || periodic || r.needsRound() {
-		return true
-	}
-	role, quiescent := r.lead.told, r.quiescer.quiescent
-	r.tickRaft()
-	r.ready()
-	r.elect()
-	r.peers.clearProbed()
-	return r.state.halted() || r.appended || len(r.applies) > 0 || r.quiescer.quiescent != quiescent ||
-		r.lead.role() != role
+// replicaTimer says when a replica gets its next tick. All times are ticks of the replica, unless they say otherwise.
+type replicaTimer struct {
+	seenAt  int64 // the host's tick when the shard last called the replica
+	tickAt  int64 // 0 while the replica needs no ticks; its time then stands still
+	raftAt  int64 // raft has the ticks up to this one
+	heardAt int64 // when a follower last heard from its leader
+	asked   bool  // it has asked for a heartbeat since then
 }
 
-// endSkip counts the ticks that the shard has skipped. On a busy shard, a routine round lets it skip the rest too.
-func (r *replica) endSkip() {
-	h := r.handle
-	r.now += int64(h.skipped)
-	if r.saver.skipping && h.skipped > 0 {
-		r.quiescer.idle += h.skipped
-		r.writer.hard.flag.idle += h.skipped
-		if !r.raft.isLeader() && !r.quiescer.quiescent {
-			r.saver.withheld += h.skipped
-		}
+// heard notes a message that resets raft's election timer.
+func (t *replicaTimer) heard(now int64) { t.raftAt, t.heardAt, t.asked = now, now, false }
+
+// passTime begins each call of the shard. It adds the ticks since the last one to the replica's time.
+func (r *replica) passTime() {
+	t := &r.timer
+	if t.tickAt != 0 {
+		r.now += r.shard.now - t.seenAt
 	}
-	h.skipped = 0
-	if !r.saver.skipping || !h.work.routine() {
-		h.skip, r.saver.skipping = 0, false
+	t.seenAt = r.shard.now
+	if r.quiescer.draining || r.raft.leader() == 0 {
+		t.raftAt = r.now
 	}
+}
+
+// deadline implements shardGroup.
+func (r *replica) deadline() int64 {
+	if r.state.ended() {
+		return 0
+	}
+	at := earliest(r.parkAt(), earliest(r.writer.hard.flag.dueAt(r.host), r.flushes.lateAt()))
+	r.drain()
+	if r.timer.tickAt = r.nextTick(); r.timer.tickAt == 0 {
+		return at
+	}
+	return earliest(at, r.shard.now+r.timer.tickAt-r.now)
+}
+
+// nextTick returns when the replica needs a tick, or 0. A message that takes its usual time causes none.
+func (r *replica) nextTick() int64 {
+	q, t, next := &r.quiescer, &r.timer, r.now+1
+	switch {
+	case r.repairs.active() || r.writer.hard.paused || !r.members.recorded || r.bodies.needsTicks(r.raft.isLeader()):
+		return next
+	case q.quiescent, r.election.alone && !r.hasWork():
+		return 0
+	case q.draining:
+		return max(next, q.drainedAt)
+	case r.raft.leader() == 0 && !r.hasWork():
+		return next + r.election.idleTicks(r.now)
+	case r.raft.leader() == 0, r.recovering != nil, r.needsRound():
+		return next
+	case r.raft.isLeader():
+		return max(next, t.raftAt+min(quiesceTicks, r.sender.heartbeat))
+	}
+	return max(next, t.heardAt+r.patience())
+}
+
+// patience is how long a follower waits for its leader's next message or quiesce frame without a tick.
+func (r *replica) patience() int64 {
+	return max(r.peers.election/2, r.sender.heartbeat+quiesceTicks+1)
+}
+
+// expired implements shardGroup. Raft gets at most one of the ticks by which the shard is late, so that a replica does
+// not take that delay for a silent leader.
+func (r *replica) expired() workSet {
+	if r.passTime(); r.state.ended() {
+		return 0
+	}
+	r.rest()
+	t := &r.timer
+	if t.tickAt == 0 || r.now < t.tickAt {
+		return 0
+	}
+	late := r.now - t.tickAt
+	r.ticks = 1 + int(late)
+	t.raftAt += max(late-1, 0)
+	if (r.quiescer.draining || r.raft.leader() == 0) && !r.needsRound() {
+		return workTick
+	}
+	return workAll
+}
+
+// rest does what follows the end of the appends: it gives up the unflushed flag, and parks the log.
+func (r *replica) rest() {
+	r.writer.hard.flag.tick(&r.flushes)
+	if at := r.flushes.lateAt(); at != 0 && at <= r.shard.now {
+		r.host.monitor.late.Store(true)
+	}
+	if r.handle.work != 0 || r.hasWork() || !r.mayPark() {
+		return
+	}
+	// If the node restarts without reaching a peer, it still knows that the last entries are committed.
+	r.log.Committed(r.writer.recordableCommit(r.raft.commit))
+	if r.park(r.now); r.parking.parked {
+		r.shrink()
+	}
+}
+
+// hasWork reports whether something needs the open log.
+func (r *replica) hasWork() bool {
+	w := &r.writer
+	return r.busy() || r.bodies.busy(r.raft.isLeader()) || w.hard.running != 0 || w.holding() ||
+		len(w.responses.list) > 0 || r.repairs.active() || w.hard.flag.pending() || r.recovering.copying()
 }
 
 // needsRound reports whether a disk or the log is degraded, or something waits that a round would retry.
@@ -52,17 +118,22 @@ func (r *replica) needsRound() bool {
 		r.proposals.any() || r.flushes.extraUnflushed
 	return degraded || writing || r.recovering.due(r.now) || r.state.phase != phaseOpen ||
 		r.bodies.busy(r.raft.isLeader()) || r.members.removed || r.members.changing() || !r.members.recorded ||
-		len(r.reads.waiting) > 0
+		len(r.reads.waiting) > 0 || r.leaders.forgot()
 }
 
-// tickRaft passes the elapsed ticks to raft and the replica's timers. Raft gets at most two at once, so that a replica
-// whose shard was delayed does not take that for a silent leader.
-func (r *replica) tickRaft() {
+// drain has the quiescer look whether this is a leader that waits for nothing.
+func (r *replica) drain() {
+	busy := !r.raft.isLeader() || !r.state.running() || r.proposals.any() || r.snap.request != notRequested ||
+		len(r.reads.waiting) > 0 || r.disks.transferAt != 0
+	r.quiescer.drain(busy, r.last.Index, r.now)
+}
+
+// tick passes the ticks of this round, if it has any, to the replica's parts and to raft.
+func (r *replica) tick() {
 	n := r.ticks
 	if r.ticks = 0; n == 0 {
 		return
 	}
-	r.saver.saved = false
 	if r.leaders.forgot() && r.now >= r.leaders.refused.haltAt {
 		r.state.halt(ErrForgot)
 		return
@@ -81,37 +152,46 @@ func (r *replica) tickRaft() {
 		r.quiescer.wake()
 		r.transferForDamage()
 	}
-	if r.recovering != nil || r.quiescer.suspended() || r.raft.leader() == 0 {
+	r.tickRaft()
+}
+
+// tickRaft gives raft the ticks that it lacks, unless the replica is quiescent or about to be.
+func (r *replica) tickRaft() {
+	q, t := &r.quiescer, &r.timer
+	n := r.now - t.raftAt
+	t.raftAt = r.now
+	if r.recovering != nil || q.suspended() || r.raft.leader() == 0 {
 		return
 	}
-	busy := r.state.halted() || r.proposals.any() || r.snap.request != notRequested || len(r.reads.waiting) > 0 ||
-		r.disks.transferAt != 0
-	if r.quiescer.leaderMay(busy, r.last.Index, r.now) {
-		if r.quiescer.drain(n) {
+	if r.drain(); q.draining {
+		if r.now >= q.drainedAt {
+			q.draining, q.quiescent = false, true
 			r.sender.sendQuiesce()
 		}
 		return
 	}
-	if n = min(n, 2); !r.raft.isLeader() {
-		n = r.saver.followerTicks(n, r.now)
-	} else if r.shard.busy() && len(r.reads.waiting) == 0 && // only a tick repeats the heartbeat of a read
-		r.saver.leaderSkips(&r.peers, r.now, r.sender.heartbeat, r.log.Last().Index) {
-		n = 0
+	if !r.raft.isLeader() && !t.asked && r.now >= t.heardAt+r.patience() {
+		t.asked = true
+		r.askLeader()
 	}
-	r.saver.saved = n == 0
-	for range n {
-		if !r.state.halted() {
-			r.raft.tick()
-		}
+	for ; n > 0 && !r.state.halted(); n-- {
+		r.raft.tick()
 	}
 	if !r.state.halted() && r.raft.transferring() {
 		r.sender.repeatTimeoutNow()
 	}
 }
 
+// askLeader asks the leader for heartbeats.
+func (r *replica) askLeader() {
+	if leader, ok := r.members.conf.find(r.raft.leader()); ok {
+		r.sender.sendCampaignRequest(leader)
+	}
+}
+
 // nodeChanged implements shardGroup.
 func (r *replica) nodeChanged(n NodeID) bool {
-	r.endSkip()
+	r.passTime()
 	diskChanged := n == r.host.o.Node || n == openingChanged
 	switch {
 	case r.state.ended():
@@ -131,7 +211,7 @@ func (r *replica) nodeChanged(n NodeID) bool {
 		if r.wakesInTurn(n) {
 			return r.hasReturnedMember() && r.catchUp.claim.acquire(priorityIdle)
 		}
-		r.quiescer.wakeForNode()
+		r.quiescer.wake()
 		return true
 	case r.election.phase != settled && (diskChanged || hasNode(r.members.conf.members, n)):
 		r.election.nodeChanged(r.now)
@@ -139,46 +219,11 @@ func (r *replica) nodeChanged(n NodeID) bool {
 	case diskChanged, !r.quiescer.wakesFollower(n):
 		return false
 	}
-	r.quiescer.wakeForNode()
+	r.quiescer.wake()
 	if !off.forgetLeader {
 		r.raft.forgetLeader()
 	}
 	return true
-}
-
-// tick implements shardGroup. A replica needs ticks until it is parked, and quiescent or without any peer.
-func (r *replica) tick(n int) bool {
-	if r.state.ended() {
-		return false
-	}
-	q, w := &r.quiescer, &r.writer
-	if q.idle += n; q.idle > 1 && !q.parked {
-		r.writeCommitIndex() // the quotas may have postponed it
-	}
-	w.hard.flag.tick(&r.flushes, n)
-	if r.flushes.stalled(r.host.clock.Load() - backgroundLateTimeouts*r.peers.election) {
-		r.host.monitor.late.Store(true)
-	}
-	busy := r.busy() || r.bodies.busy(r.raft.isLeader()) || w.hard.running != 0 || w.holding() ||
-		len(w.responses.list) > 0 || r.repairs.active() || w.hard.flag.pending() || r.recovering.copying()
-	due := !busy && q.parkDue(r.shard.parkTicks())
-	if due && !r.mayPark() {
-		if q.quiescent && !r.shard.busy() {
-			r.handle.skip = r.idleWrites.pause(r.id, len(r.shard.awake), r.host.clock.Load())
-		}
-	} else if due {
-		// If the node restarts without reaching a peer, it still knows that the last entries are committed.
-		r.log.Committed(w.recordableCommit(r.raft.commit))
-		if q.parked = r.park(r.now); q.parked {
-			r.shrink()
-		}
-	}
-	if q.parked && !busy {
-		r.handle.skip = r.election.idleTicks(r.now)
-	} else if r.shard.busy() && !r.needsRound() {
-		r.handle.skip, r.saver.skipping = r.saver.skippable(r.now, q.quiescent), true
-	}
-	return !q.quiescent && !r.election.alone || !q.parked || busy
 }
 
 // shrink frees idle memory.

@@ -22,12 +22,8 @@ type groupHandle struct {
 	listed   bool    // shard.members[place] is this handle
 	place    int
 	flushing bool // the handle is in shard.flushing
-	awake    bool // the handle is in shard.awake
+	timer    timer
 	wait     waitState
-	// skip is for how many more ticks the group is not called, unless it gets a round. skipped counts those that passed.
-	skip, skipped int
-	idle          int // ticks since the group was last enqueued; only an owner counts them
-	idleBefore    int // idle before this round reset it
 }
 
 // workSet says why a group takes part in a round. The round skips what cannot have changed.
@@ -38,9 +34,10 @@ const (
 	workMessages                      // messages or bodies have arrived from peers
 	workFlush                         // a flush has ended
 	workWritten                       // a write of written entries has ended
-	workOther                         // a tick, a task, a read, a change, damage, a node that changed, or a retry
+	workTick                          // a tick at which nothing is retried
+	workOther                         // any other tick, a task, a read, a change, damage, or a node that changed
 
-	workAll = workProposals | workMessages | workFlush | workWritten | workOther
+	workAll = workProposals | workMessages | workFlush | workWritten | workTick | workOther
 )
 
 // routine reports whether the group is in a round only to move messages.
@@ -84,8 +81,17 @@ func (m *groupHandle) joinRound(work workSet) {
 	m.work |= work
 }
 
-// keepAwake adds the group to those that get ticks.
-func (m *groupHandle) keepAwake() { m.shard.awake = enlist(m.shard.awake, m, true, &m.awake) }
+// setDeadline gives the group the earliest of its deadlines. It follows everything that may change one.
+func (m *groupHandle) setDeadline() { m.shard.timers.set(m, earliest(m.group.deadline(), m.taskAt())) }
+
+// taskAt returns the tick at which the group's maintenance needs a round, or 0.
+func (m *groupHandle) taskAt() int64 {
+	g := m.group.common()
+	if g.state.closed() || g.state.halted() {
+		return 0
+	}
+	return earliest(earliest(g.tasks.space.due, g.tasks.checkpoint.due), m.wait.jobsAfter)
+}
 
 // awaitFlush adds the group to those that get a round when their flush ends.
 func (m *groupHandle) awaitFlush() { m.shard.flushing = enlist(m.shard.flushing, m, true, &m.flushing) }
@@ -96,6 +102,7 @@ func (m *groupHandle) leave() {
 		return
 	}
 	s, last := m.shard, len(m.shard.members)-1
+	s.parks.remove(&m.group.common().parking)
 	s.members[m.place] = s.members[last]
 	s.members[m.place].place = m.place
 	s.members[last] = nil
@@ -106,7 +113,6 @@ func (m *groupHandle) leave() {
 // waitLists are the groups of a shard that need another round although no message or proposal may come for them. The
 // shard's goroutine owns them.
 type waitLists struct {
-	timers   []*groupHandle                // wait for a tick of the host's clock
 	shortage []*groupHandle                // wait for descriptors or memory, the longest first
 	snapshot [snapshotSizes][]*groupHandle // wait for a snapshot slot of the host, the longest first
 	minor    minorCheckpoints
@@ -116,19 +122,18 @@ type waitLists struct {
 
 // waitState is what one group waits for, and in which of the lists it is.
 type waitState struct {
-	timer        int64 // tick of its next round; 0 for none
 	shortage     bool  // its last round met a shortage
 	snapshotSlot bool  // its last round found the slot taken
 	jobsAfter    int64 // tick before which no job begins, after one met a shortage; 0 for none
 
-	inTimers, inShortage, inSnapshot bool
+	inShortage, inSnapshot bool
 }
 
 // shortageReportTicks is the least time between two reports of a shortage by one shard.
 const shortageReportTicks = 60 * ticksPerSecond
 
 func (w *waitLists) any() bool {
-	return len(w.timers)+len(w.shortage)+len(w.minor.waiting) > 0 ||
+	return len(w.shortage)+len(w.minor.waiting) > 0 ||
 		slices.ContainsFunc(w.snapshot[:], func(list []*groupHandle) bool { return len(list) > 0 })
 }
 
@@ -136,13 +141,11 @@ func (w *waitLists) any() bool {
 func (w *waitLists) note(m *groupHandle) {
 	g, st := m.group.common(), &m.wait
 	if g.state.closed() || g.state.halted() {
-		st.timer, st.shortage, st.snapshotSlot = 0, false, false
+		st.shortage, st.snapshotSlot = false, false
 		return
 	}
 	err := g.log.TakeShortage()
 	st.shortage = err != nil || g.writes.Refused() != nil // a refused write is repeated at the same times
-	st.timer = earliest(earliest(g.tasks.space.due, g.tasks.checkpoint.due), st.jobsAfter)
-	w.timers = enlist(w.timers, m, st.timer != 0, &st.inTimers)
 	w.shortage = enlist(w.shortage, m, st.shortage, &st.inShortage)
 	w.snapshot[g.snap.size] = enlist(w.snapshot[g.snap.size], m, st.snapshotSlot, &st.inSnapshot)
 	if err == nil || errors.Is(err, fsync.ErrShortage) { // waiting for the store's own limit is normal
@@ -162,43 +165,26 @@ func enlist(list []*groupHandle, m *groupHandle, waits bool, listed *bool) []*gr
 	return append(list, m)
 }
 
-// earliest returns the earlier of two ticks, of which 0 means none.
-func earliest(a, b int64) int64 {
-	if a == 0 || b != 0 && b < a {
-		return b
-	}
-	return a
-}
-
-// resume calls join for the groups whose wait is over. A shortage is tried again at every tick, and after every flush,
-// which frees descriptors.
-func (w *waitLists) resume(h *Host, ticked, flushed bool, join func(*groupHandle)) {
+// resume adds the groups whose wait is over to the round. A shortage is tried again at every tick, and after every
+// flush, which frees descriptors.
+func (w *waitLists) resume(h *Host, ticked, flushed bool) {
 	w.shortage = keep(w.shortage, func(m *groupHandle) bool {
 		st := &m.wait
 		if st.inShortage = st.shortage; st.shortage && (ticked || flushed) {
-			join(m)
+			m.joinRound(workAll)
 		}
 		return st.inShortage
 	})
 	if ticked {
-		now := h.clock.Load()
-		w.minor.resume(now)
-		w.timers = keep(w.timers, func(m *groupHandle) bool {
-			st := &m.wait
-			if st.timer != 0 && st.timer <= now {
-				join(m)
-			}
-			st.inTimers = st.timer != 0
-			return st.inTimers
-		})
+		w.minor.resume(h.clock.Load())
 	}
 	for size := range snapshotSizes {
-		w.resumeSnapshot(h, size, join)
+		w.resumeSnapshot(h, size)
 	}
 }
 
-// resumeSnapshot calls join for the first group that waits for a slot, if that is free.
-func (w *waitLists) resumeSnapshot(h *Host, size snapshotSize, join func(*groupHandle)) {
+// resumeSnapshot adds the first group that waits for a slot to the round, if the slot is free.
+func (w *waitLists) resumeSnapshot(h *Host, size snapshotSize) {
 	for len(w.snapshot[size]) > 0 && h.snapshots.isFree(size) {
 		m := w.snapshot[size][0]
 		w.snapshot[size] = dropFirst(w.snapshot[size])
@@ -206,7 +192,7 @@ func (w *waitLists) resumeSnapshot(h *Host, size snapshotSize, join func(*groupH
 		waits := st.snapshotSlot
 		st.inSnapshot, st.snapshotSlot = false, false
 		if waits {
-			join(m)
+			m.joinRound(workAll)
 			break
 		}
 	}

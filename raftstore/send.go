@@ -123,23 +123,22 @@ func (s *sender) repeatTimeoutNow() {
 	})
 }
 
-// announceStop is called when a replica stops or halts. A leader tells the best transferee to campaign and wakes the
-// other members, once. This only saves them the election timeout.
+// announceStop is called when a replica stops or halts. A leader tells the members its commit index, which also wakes
+// them, and tells the best transferee to campaign. It does so once.
 func (s *sender) announceStop(now int64) {
 	if !s.raft.isLeader() || s.stopAnnounced || off.announceStop {
 		return
 	}
 	s.stopAnnounced = true
 	next := s.peers.bestTransferee(now, nil).id
-	for _, m := range s.members.conf.members {
-		kind := raftpb.MsgHeartbeat
+	s.peers.each(func(m Member, pr memberProgress) {
+		beat := newMessage(raftpb.MsgHeartbeat, s.members.self, m.Replica, s.raft.term)
+		beat.Commit = new(uint64(min(s.raft.commit, pr.match)))
+		s.sendMessage(m.Node, beat)
 		if m.Replica == next {
-			kind = raftpb.MsgTimeoutNow
+			s.sendMessage(m.Node, newMessage(raftpb.MsgTimeoutNow, s.members.self, m.Replica, s.raft.term))
 		}
-		if m.Replica != s.members.self {
-			s.sendMessage(m.Node, newMessage(kind, s.members.self, m.Replica, s.raft.term))
-		}
-	}
+	})
 }
 
 // sendCampaignRequest asks a voter to campaign, or a leader to send heartbeats. The request is a heartbeat response

@@ -3,44 +3,7 @@ package raftstore
 import (
 	"fmt"
 	"testing"
-
-	"go.etcd.io/raft/v3/raftpb"
-
-	"weida/raftstore/internal/codec"
 )
-
-// An acknowledged append replaces a heartbeat, so a busy group sends none.
-func TestAppendsReplaceHeartbeats(t *testing.T) {
-	c, lead := threeNodes(t, 61)
-	beats := 0
-	c.drop = func(p *packet) bool {
-		if p.kind == "beat" && p.from == lead.id {
-			_, err := codec.ParseBeats(p.data, func(GroupID, *raftpb.Message) { beats++ })
-			if err != nil {
-				t.Fatal(err)
-			}
-		}
-		return false
-	}
-	publish := func(ticks int) (sent int) {
-		before := beats
-		for i := range ticks {
-			lead.kvs[1].must(put(fmt.Sprint(i), "x"))
-			c.tick(1)
-		}
-		return beats - before
-	}
-	publish(4)
-	if n := publish(40); n != 0 {
-		t.Errorf("%d heartbeats beside an append a tick", n)
-	}
-	beats = 0
-	c.tick(10)
-	if beats == 0 {
-		t.Error("no heartbeats without appends")
-	}
-	c.same(1, true)
-}
 
 // A member whose appends wait for bodies still receives heartbeats.
 func TestWaitingMemberHearsHeartbeats(t *testing.T) {

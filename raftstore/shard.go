@@ -3,6 +3,7 @@ package raftstore
 import (
 	"runtime"
 	"sync"
+	"sync/atomic"
 
 	"weida/fsync"
 )
@@ -15,33 +16,48 @@ type shard struct {
 	signal chan struct{} // capacity 1; wakes the shard's goroutine
 	writer *fsync.Writer // makes the write calls of the shard's logs
 
+	progressAt atomic.Int64 // the last tick in which the shard got on with its work, or had none
+	inRound    atomic.Bool
+
 	mu sync.Mutex
 	// guarded by mu
 	ready      []*groupHandle // groups with work, each at most once
 	flushed    bool           // a flush of one of the shard's logs has ended
-	ticks      int            // not yet seen
-	changed    []NodeID       // nodes whose state has changed
-	needsTicks bool           // some group needs ticks
+	changed    []nodeChange
+	needsTicks bool // something waits for a tick
 
 	// owned by the shard goroutine
+	now      int64          // the host's tick at the start of this round
 	groups   []*groupHandle // of this round
+	due      []*groupHandle // whose deadline has come in this round
 	flushing []*groupHandle // wait for a flush
-	awake    []*groupHandle // hold descriptors, or have to be ticked
 	members  []*groupHandle // all
 	plan     plan
 	out      outbox
 
-	background   backgroundList
-	waits        waitLists
-	checkpoints  checkpointSpread
-	commitWrites tickQuota
-	load         shardLoad
-	long         longRound
+	timers      timerList
+	parks       parkQueue
+	background  backgroundList
+	waits       waitLists
+	checkpoints checkpointSpread
+	longSentAt  int64 // see heartbeatIfLate
+	appends     int   // in this tick
+	busy        bool  // the last tick had more than busyAppends
 }
+
+// nodeChange says that a node has come or gone, or that it has been silent for some ticks.
+type nodeChange struct {
+	node    NodeID
+	silence int64
+}
+
+// busyAppends is the number of appends in a tick above which a shard prefers large rounds to quick ones.
+const busyAppends = 32
 
 func newShard(h *Host, id int) *shard {
 	return &shard{
 		host: h, id: id, signal: make(chan struct{}, 1), writer: h.o.Store.Flusher().NewWriter(), out: outbox{shard: id},
+		timers: timerList{slots: make(map[int64][]*groupHandle)},
 	}
 }
 
@@ -61,12 +77,18 @@ func (s *shard) notify() {
 	}
 }
 
+// noteIdle counts a tick as progress if the shard has no work.
+func (s *shard) noteIdle(clock int64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.inRound.Load() && len(s.ready) == 0 {
+		s.progressAt.Store(clock)
+	}
+}
+
 func (s *shard) tick() {
 	s.mu.Lock()
 	matters := s.needsTicks
-	if matters {
-		s.ticks++
-	}
 	s.mu.Unlock()
 	if matters {
 		s.notify()
@@ -76,10 +98,10 @@ func (s *shard) tick() {
 // round performs one round and reports whether there was any work. It never waits for a write, a flush, a worker or a
 // peer. The package comment lists the steps.
 func (s *shard) round() bool {
-	s.long.began = s.host.clock.Load()
 	// 1. Collect the groups that have work.
-	ticks, flushed := s.drain()
-	if ticks == 0 && !flushed && len(s.groups) == 0 {
+	ticked, flushed := s.drain()
+	defer s.inRound.Store(false)
+	if !ticked && !flushed && len(s.groups) == 0 {
 		return false
 	}
 	// 2. Take the results of flushes and tasks.
@@ -102,8 +124,8 @@ func (s *shard) round() bool {
 			m.group.common().flushes.request()
 		}
 	}
-	if ticks > 0 {
-		s.background.flush(s.host.clock.Load())
+	if ticked {
+		s.background.flush(s.now)
 	}
 	s.writer.Kick()
 	// 6. Apply the committed entries. For an owner, that is the one that has been written.
@@ -119,12 +141,13 @@ func (s *shard) round() bool {
 	for _, m := range s.groups {
 		m.group.beginTask()
 		s.waits.note(m)
+		m.setDeadline()
 		m.work = 0
 	}
 	s.requeue(s.groups[served:])
 	s.requeue(s.groups[:served])
 	s.out.grantTurns(s.host)
-	s.pruneLists(ticks, flushed)
+	s.endRound(ticked || flushed)
 	s.plan.reset()
 	s.writer.Kick()
 	return true
@@ -138,16 +161,23 @@ func (s *shard) requeue(list []*groupHandle) {
 	}
 }
 
-// drain collects this round's groups in s.groups, in the order in which they were enqueued.
-func (s *shard) drain() (ticks int, flushed bool) {
+// drain collects this round's groups in s.groups, in the order in which they were enqueued. ticked says that something
+// waits for a tick, and that one has passed.
+func (s *shard) drain() (ticked, flushed bool) {
 	clear(s.groups)
 	s.groups = s.groups[:0]
+	if now := s.host.clock.Load(); now != s.now {
+		s.busy, s.appends = now == s.now+1 && s.appends > busyAppends, 0
+		s.now, ticked = now, true
+		s.progressAt.Store(now)
+	}
 	s.mu.Lock()
 	s.groups, s.ready = s.ready, s.groups
-	flushed = s.flushed
-	ticks, s.ticks, s.flushed = s.ticks, 0, false
+	ticked = ticked && s.needsTicks
+	flushed, s.flushed = s.flushed, false
 	changed := s.changed
 	s.changed = nil
+	s.inRound.Store(true)
 	for _, m := range s.groups {
 		m.work, m.queued = m.queued, 0
 		if m.stopRequested {
@@ -157,20 +187,16 @@ func (s *shard) drain() (ticks int, flushed bool) {
 	}
 	s.mu.Unlock()
 	for _, m := range s.groups {
-		m.idleBefore, m.idle = m.idle, 0
 		if !m.listed {
 			m.listed, m.place = true, len(s.members)
 			s.members = append(s.members, m)
+			m.group.common().active() // so that it parks even if it gets no work
 		}
-		m.keepAwake()
 		if m.work&workProposals != 0 {
 			m.group.common().proposals.take()
 		}
 	}
-	s.waits.resume(s.host, ticks > 0, flushed, func(m *groupHandle) {
-		m.keepAwake()
-		m.joinRound(workAll)
-	})
+	s.waits.resume(s.host, ticked, flushed)
 	if flushed {
 		for _, m := range s.flushing {
 			if g := m.group.common(); g.flushes.awaited() && g.log.FlushEnded() { // skip logs that wait for a later flush
@@ -178,51 +204,56 @@ func (s *shard) drain() (ticks int, flushed bool) {
 			}
 		}
 	}
-	for _, n := range changed {
+	for _, c := range changed {
 		for _, m := range s.members {
-			if m.group.nodeChanged(n) {
-				m.keepAwake()
+			if c.silence == 0 && m.group.nodeChanged(c.node) || c.silence > 0 && m.group.nodeSilent(c.node, c.silence) {
 				m.joinRound(workAll)
 			}
 		}
 	}
-	if ticks > 0 {
-		for _, m := range s.awake {
-			if m.work == 0 && m.skip >= ticks {
-				m.skip, m.skipped = m.skip-ticks, m.skipped+ticks
-			} else if m.group.ticked(ticks) {
-				m.joinRound(workAll)
-			}
-		}
+	if ticked {
+		s.parks.grant(s)
 	}
+	s.expireTimers()
 	s.groups = s.waits.shortageFirst(s.groups)
-	return ticks, flushed
+	return ticked, flushed
 }
 
-// nodeChanged schedules a call of nodeChanged on every group of the shard.
-func (s *shard) nodeChanged(n NodeID) {
+// expireTimers calls the groups whose deadlines have come.
+func (s *shard) expireTimers() {
+	s.due = s.timers.expire(s.now, s.due[:0])
+	for _, m := range s.due {
+		work := m.group.expired()
+		if at := m.taskAt(); at != 0 && at <= s.now {
+			work = workAll
+		}
+		if work != 0 {
+			m.joinRound(work)
+		} else if m.work == 0 {
+			m.setDeadline()
+		}
+	}
+	clear(s.due)
+}
+
+// nodeChanged schedules a call of nodeChanged or nodeSilent on every group of the shard.
+func (s *shard) nodeChanged(c nodeChange) {
 	s.mu.Lock()
-	s.changed = append(s.changed, n)
+	s.changed = append(s.changed, c)
 	s.mu.Unlock()
 	s.notify()
 }
 
-// pruneLists ticks the awake groups, and removes those that need no more flushes or ticks from the lists.
-func (s *shard) pruneLists(ticks int, flushed bool) {
-	if flushed || ticks > 0 {
+// endRound says whether the shard needs ticks. With prune, it also forgets the groups that wait for no flush any more.
+func (s *shard) endRound(prune bool) {
+	if prune {
 		s.flushing = keep(s.flushing, func(m *groupHandle) bool {
 			m.flushing = m.group.common().flushes.awaited()
 			return m.flushing
 		})
 	}
-	if ticks > 0 {
-		s.awake = keep(s.awake, func(m *groupHandle) bool {
-			m.awake = m.skipped > 0 || m.group.tick(ticks)
-			return m.awake
-		})
-	}
 	s.mu.Lock()
-	s.needsTicks = len(s.awake) > 0 || s.waits.any()
+	s.needsTicks = s.timers.any() || s.parks.waiting.Len() > 0 || len(s.background.groups) > 0 || s.waits.any()
 	s.mu.Unlock()
 }
 
@@ -241,17 +272,6 @@ func keep(list []*groupHandle, want func(*groupHandle) bool) []*groupHandle {
 	return kept
 }
 
-// busy reports whether the shard has been appending at a high rate.
-func (s *shard) busy() bool { return s.load.busy(s.host.clock.Load()) }
-
-// parkTicks returns the number of idle ticks after which a group closes its files.
-func (s *shard) parkTicks() int {
-	if s.busy() {
-		return busyParkTimes * s.host.o.ParkTicks
-	}
-	return s.host.o.ParkTicks
-}
-
 // run performs rounds while there is work, and sleeps otherwise.
 func (s *shard) run(stop <-chan struct{}) {
 	for {
@@ -264,7 +284,7 @@ func (s *shard) run(stop <-chan struct{}) {
 		}
 		// Go runs a woken goroutine next, ahead of those that are about to bring more work. Letting them go first makes
 		// fewer and larger rounds, and so fewer packets.
-		if s.busy() {
+		if s.busy {
 			runtime.Gosched()
 		}
 	}

@@ -65,7 +65,12 @@ func TestIdleGroupComparesNothing(t *testing.T) {
 	c, lead := comparingCluster(t)
 	c.tick(40)
 	last, packets := c.group(lead, 1).log.Last(), 0
-	c.drop = func(*packet) bool { packets++; return false }
+	c.drop = func(p *packet) bool {
+		if !isNodeBeat(p) {
+			packets++
+		}
+		return false
+	}
 	c.tick(100)
 	if now := c.group(lead, 1).log.Last(); now != last || packets != 0 {
 		t.Errorf("the log has gone from %+v to %+v, and %d packets were sent", last, now, packets)

@@ -10,6 +10,8 @@ var off struct {
 	firstEntry         bool // a leader serves only after it has applied the first entry of its term
 	forgetLeader       bool // the followers of a quiescent group forget a leader whose node is gone
 	quiesceEqual       bool // a follower quiesces only if its log and term equal the leader's
+	quiesceCaughtUp    bool // a leader quiesces only if every member that is up has its whole log
+	silence            bool // the followers of a quiescent group forget a leader whose node is silent
 	tombstones         bool // a leader reports a requested body as settled if it has released it
 	bodyProof          bool // a body must have the length and the digest of its commit record
 	installBodies      bool // a snapshot is installed only with all its live bodies
@@ -64,6 +66,8 @@ func SwitchOff(rule string) (restore func()) {
 		"firstEntry":       &off.firstEntry,
 		"forgetLeader":     &off.forgetLeader,
 		"quietEqual":       &off.quiesceEqual,
+		"quietCaughtUp":    &off.quiesceCaughtUp,
+		"silence":          &off.silence,
 		"tombstones":       &off.tombstones,
 		"bodyProof":        &off.bodyProof,
 		"installBodies":    &off.installBodies,

@@ -92,8 +92,7 @@ func (t *taskRunner) beginMaintenance(now int64) {
 	allowed := t.checkpoint.reached(now)
 	t.log.HoldCheckpoint(!allowed)
 	j := t.log.Job()
-	t.checkpoint.running = j != nil && j.Kind == wal.JobCheckpoint
-	if allowed && (j == nil || t.checkpoint.running) {
+	if allowed && (j == nil || j.Kind == wal.JobCheckpoint) {
 		t.checkpoint.due = 0
 	}
 	if j != nil {
@@ -153,9 +152,6 @@ func (t *taskRunner) finishTask() {
 // the log offers it again after the next append. After a shortage they keep waiting, and the job is repeated at the
 // next tick. A failed flush is reported by the log's Advance, which halts the group.
 func (t *taskRunner) finishJob(err error, awaited bool) {
-	if t.checkpoint.running && t.handle.idleBefore > t.host.o.ParkTicks && !t.proposals.any() {
-		t.handle.idle = t.handle.idleBefore // the end of a checkpoint does not keep the group awake
-	}
 	switch {
 	case err == nil:
 		t.jobReported = false
@@ -265,7 +261,6 @@ const (
 type checkpointTimer struct {
 	due     int64 // tick; 0 if none is scheduled
 	paidOff int64 // tick at which the earlier ones no longer count against the burst
-	running bool
 
 	minorEnd     segment.Position // the checkpoint is minor while this is the log's CheckpointEnd
 	waitsForTurn bool             // the group is in minorCheckpoints.waiting

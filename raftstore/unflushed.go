@@ -24,8 +24,8 @@ type unflushedFlag struct {
 	// before the end of that recovery, and has to be cleared before it is used again.
 	recovering, stale bool
 
-	idle int              // ticks since the last written entry
-	end  segment.Position // of the log after that entry
+	neededAt int64            // the host's tick of the last written entry
+	end      segment.Position // of the log after that entry
 	// returnsBy is the host's tick before which a written entry shows that the flag was cleared too early; 0 for none. The
 	// flag then lingers.
 	returnsBy int64
@@ -61,17 +61,26 @@ func (f *unflushedFlag) need(h *Host) {
 	if !f.want {
 		f.lingers = h.clock.Load() < f.returnsBy
 	}
-	f.want, f.idle = true, 0
+	f.want, f.neededAt = true, h.clock.Load()
 }
 
 // pending reports whether the flag has yet to be set or cleared. The group must not park meanwhile.
 func (f *unflushedFlag) pending() bool { return !f.recovering && (f.want || f.stored) }
 
-// tick counts n ticks. It gives the flag up when the written entries have ended and are flushed.
-func (f *unflushedFlag) tick(flushes *flushTracker, n int) {
-	linger := flagLingerTimes * flushes.host.o.ParkTicks
-	f.idle += n
-	if !f.want || f.idle <= flushes.shard.parkTicks() || f.lingers && f.idle <= linger || flushes.state.closed() {
+// dueAt returns the host's tick from which the written entries count as ended, or 0 if none are arriving.
+func (f *unflushedFlag) dueAt(h *Host) int64 {
+	switch {
+	case !f.want:
+		return 0
+	case f.lingers:
+		return f.neededAt + int64(flagLingerTimes*h.o.ParkTicks) + 1
+	}
+	return f.neededAt + int64(h.o.ParkTicks) + 1
+}
+
+// tick gives the flag up when the written entries have ended and are flushed.
+func (f *unflushedFlag) tick(flushes *flushTracker) {
+	if at := f.dueAt(flushes.host); at == 0 || flushes.shard.now < at || flushes.state.closed() {
 		return
 	}
 	if flushes.log.FlushedEnd().Less(f.end) && !off.flagClearedLast {
@@ -80,7 +89,7 @@ func (f *unflushedFlag) tick(flushes *flushTracker, n int) {
 		}
 		return
 	}
-	f.want, f.returnsBy = false, flushes.host.clock.Load()+int64(linger-f.idle)
+	f.want, f.returnsBy = false, f.neededAt+int64(flagLingerTimes*flushes.host.o.ParkTicks)
 	flushes.handle.enqueue()
 }
 

@@ -121,8 +121,8 @@ func TestIdleGroupFlushesClearsItsFlagAndParks(t *testing.T) {
 	wantFlushed(c, m.appended(tag), true)
 	wantFlags(c, false)
 	for _, n := range c.nodes {
-		if r := c.group(n, 1); !r.quiescer.parked || r.handle.awake {
-			t.Errorf("node %d: parked %v, awake %v", n.id, r.quiescer.parked, r.handle.awake)
+		if r := c.group(n, 1); !r.parking.parked || r.handle.timer.at != 0 {
+			t.Errorf("node %d: parked %v, deadline %d", n.id, r.parking.parked, r.handle.timer.at)
 		}
 	}
 }

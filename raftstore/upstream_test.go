@@ -53,12 +53,10 @@ func (c *cluster) reconnect(nd *node) {
 }
 
 // The link to a former leader comes up in the tick in which the group quiesces. The leader must not send it a quiesce
-// frame, because a receiver of the first release commits whatever the frame names.
+// frame, which says that the receiver has acknowledged the entry.
 func TestQuiesceSkipsUnmatchedMember(t *testing.T) {
 	c, old, next := staleLeader(t)
-	for c.group(next, 1).quiescer.draining < quiesceDrainTicks {
-		c.tick(1)
-	}
+	c.tick(quiesceTicks - 1)
 	c.drop = func(p *packet) bool {
 		for _, f := range p.frames {
 			if p.kind == "raft" && p.to == old.id && withoutHistory(f)[0] == codec.QuiesceFrame {

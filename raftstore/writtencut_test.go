@@ -183,6 +183,9 @@ func TestCommitIndexAndSnapshotAheadOfFlushedLog(t *testing.T) {
 			last := s.confirm(a, "k0", "k1", "k2")
 			s.run(2 * HeartbeatTicksDefault)
 			r := s.group(b, 1)
+			if err := r.log.WriteCommitIndex(r.raft.commit); err != nil {
+				t.Fatal(err)
+			}
 			if r.log.CommitIndex() != last || r.log.Flushed().Index >= last {
 				t.Fatalf("commit index %d, flushed %+v, last entry %d", r.log.CommitIndex(), r.log.Flushed(), last)
 			}

@@ -89,6 +89,8 @@ const (
 	// NodeOpening means that the node has groups left to open after its start. It is sent with the other bits, but says
 	// nothing of the disk.
 	NodeOpening
+	// NodeAlive means that all shards of the node make progress. It says nothing of the disk either.
+	NodeAlive
 
 	// DiskStates is the mask of the bits that make a node a worse leader.
 	DiskStates = DiskSlow | DiskNoSpace | NodeStopping

@@ -202,7 +202,7 @@ func ParseBeats(b []byte, fn func(segment.GroupID, *raftpb.Message)) (base.DiskS
 	if len(b) < beatHeadBytes || len(b) > BeatFrameMax || b[0] != beatVersion {
 		return 0, fmt.Errorf("%w: %d bytes of heartbeats", ErrFrame, len(b))
 	}
-	disk := base.DiskState(b[1]) & (base.DiskStates | base.NodeOpening)
+	disk := base.DiskState(b[1]) & (base.DiskStates | base.NodeOpening | base.NodeAlive)
 	for b = b[beatHeadBytes:]; len(b) > 0; {
 		var v [5]uint64
 		rest, ok := uvarints(b, v[:])
