@@ -34,8 +34,8 @@ type storage struct {
 
 // open opens the data directory.
 //
-// The logs get a third of the process's descriptors. The host gets one worker per sixteen, each with up to three open
-// files. The rest is for large bodies in transit, connectors and the admin API.
+// The logs get their share of the process's descriptors. The host gets one worker per sixteen, each with up to three open
+// files. The rest is for connections, large bodies in transit and connectors.
 func (s *storage) open(c *Config) error {
 	if err := fsync.CheckKernel(); err != nil {
 		return err
@@ -58,7 +58,7 @@ func (s *storage) open(c *Config) error {
 	s.flusher.Start()
 	s.store, err = wal.OpenStore(c.test.Files, c.Dir, wal.Options{
 		Flusher: s.flusher, Boot: segment.Boot(boot), SegmentBytes: c.test.SegmentBytes,
-		OpenFiles:   max(s.descriptors/3, 8),
+		OpenFiles:   logDescriptors(s.descriptors),
 		Keep:        slices.Concat(c.Keep, cluster.Files(), []string{spareKeyFile, sso.File, exchange.OutdatedFile}),
 		Watermarks:  c.watermarks(),
 		RedoBytes:   c.redoBytes(),
@@ -77,6 +77,10 @@ func (s *storage) open(c *Config) error {
 	})
 	return err
 }
+
+// logDescriptors returns how many files the logs may keep open: a third of the first 4,096 descriptors, and two thirds
+// of the others. A busy log that has to open its file for each append cannot write directly.
+func logDescriptors(limit int) int { return max(limit/3+max(limit-4096, 0)/3, 8) }
 
 // redoFileBytes is the size of the redo file. A larger one writes each busy log back less often.
 const redoFileBytes = 64 << 20
