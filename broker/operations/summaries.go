@@ -17,8 +17,12 @@ import (
 // This file records the summaries of idle replicas, with which the next start leaves them closed.
 
 const (
-	// summaryPoll is the time between two passes over the open replicas.
-	summaryPoll = 2 * time.Second
+	// summaryPoll is the time between two passes over the open replicas, for every replicasInPoll of them.
+	summaryPoll    = 2 * time.Second
+	replicasInPoll = 2000
+	// unparkedPause is how long a replica has to be idle for a summary if its log has not parked. On a loaded node, a
+	// queue that gets a message every few seconds therefore makes none.
+	unparkedPause = 10 * time.Second
 	// A node that has not flushed for quietPolls of those makes a pass only every quietPassEvery.
 	quietPolls, quietPassEvery = 3, 15
 	// summaryPauseMax limits how long a queue that was used again has to be idle before its next summary.
@@ -48,7 +52,7 @@ type summaryState struct {
 func (o *Node) RecordSummaries(ctx context.Context) {
 	var states map[uint64]*summaryState
 	var rounds uint64
-	for quiet := 0; wait.Sleep(ctx, summaryPoll); quiet++ {
+	for quiet := 0; wait.Sleep(ctx, summaryPoll*time.Duration(1+len(states)/replicasInPoll)); quiet++ {
 		if now := flushRounds(new(o.c.Flusher.Stats())); now != rounds {
 			rounds = now
 			quiet = 0
@@ -90,6 +94,7 @@ func (o *Node) recordSummaries(before map[uint64]*summaryState) map[uint64]*summ
 			summaries = append(summaries, &dormant.Summary{Group: status.Group{ID: k.Metadata.UID}})
 			state.recorded = true
 		case now.Sub(state.since) < state.pause-summaryPoll, reg.Restoring:
+		case !s.Parked && now.Sub(state.since) < unparkedPause:
 		case dormant.Settled(k) && isAtRest(&s, k) && hasNoWork(q) && isReplaceable(q, k):
 			if summary := o.summarize(q, state.key); summary != nil {
 				summaries = append(summaries, summary)
