@@ -52,10 +52,17 @@ func beginAudit(ctx context.Context, n *cluster.Cluster, spec load.Spec) (_ *aud
 	if spec.Profile != "" {
 		var profiling context.Context
 		profiling, a.stopProfile = context.WithCancel(ctx)
-		a.profiles.Go(func() error { return profileSelf(profiling, spec.Profile+".client") })
-		d := spec.Warm + spec.Duration
+		afterWarmUp := func(profile func() error) {
+			a.profiles.Go(func() error {
+				if err := load.Pause(ctx, spec.Warm); err != nil {
+					return err
+				}
+				return profile()
+			})
+		}
+		afterWarmUp(func() error { return profileSelf(profiling, spec.Profile+".client") })
 		for i, x := range n.Nodes {
-			a.profiles.Go(func() error { return ProfileNode(ctx, x.Admin, spec.Profile+"."+report.NodeName(i), d) })
+			afterWarmUp(func() error { return ProfileNode(ctx, x.Admin, spec.Profile+"."+report.NodeName(i), spec.Duration) })
 		}
 	}
 	a.counters, err = n.Counters(ctx)

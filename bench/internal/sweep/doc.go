@@ -25,7 +25,7 @@
 // programs. Without volumes, requests and KiB are a third of what all programs write. weida-http has a TLS connection
 // for each message in flight, spread over all nodes. It skips the points with consumers or the default window.
 // weida-http-batch sends its bodies in Base64. Only the Go client runs 10,000 queues. Each compression is combined with
-// each durability. A node's profile covers the warm-up and the duration, rounded up to whole seconds.
+// each durability. A node's profile begins after the warm-up, and covers the duration rounded up to whole seconds.
 //
 // # JetStream
 //
