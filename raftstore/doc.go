@@ -24,7 +24,7 @@
 //   - A group that is slow, full, stalled or poisoned delays no other. A round waits for no write, flush, worker or
 //     peer, and each group's queues and share of a round are bounded.
 //   - A body is deleted only after a flushed snapshot covers the entry that settled it.
-//   - An idle group costs no CPU: no round visits it, and its replicas are not ticked.
+//   - A group that waits for nothing costs no CPU: no round and no tick visits it.
 //
 // # Rounds
 //
@@ -32,7 +32,7 @@
 // queues and wake its shard. Propose computes digests and fills the inbox. The Receiver methods of Host decode frames
 // and fill the receiveQueue. A round (shard.round) has these steps:
 //
-//	1  drain     collect the groups that have proposals, messages, finished flushes or tasks, or ticks
+//	1  drain     collect the groups that have proposals, messages, finished flushes or tasks, or a deadline
 //	2  advance   take the results of flushes and tasks; release the Raft responses that waited for them
 //	3  append    step messages that pass the input gate; write proposals as entries, each with its bodies
 //	4  answer    call Machine.Appended or Machine.Dropped
@@ -41,8 +41,7 @@
 //	7  report    call Machine.Moved; return buffers to the proposers
 //	8  begin     give slow work to workers: hard state, a new segment, a snapshot, closing the log
 //
-// A group skips the steps that its work in this round (workSet) cannot affect. On a busy shard, appends also take the
-// place of most heartbeats and ticks (see tickSaver).
+// A group skips the steps that its work in this round (workSet) cannot affect.
 //
 // # Bodies and snapshots
 //
@@ -85,8 +84,8 @@
 //
 // After NewHost, call OpenOwner, OpenReplica and Start in any order; groups may be opened concurrently. A simulation
 // calls Step and Tick in place of Start, and the host then starts no goroutine. Group.Stop flushes and closes one log,
-// and Host.Stop all of them. The caller then closes the store. A group that has been idle for a second is parked: it
-// closes its files. A log can be converted from an owner's to a replica's and back.
+// and Host.Stop all of them. The caller then closes the store. A group that has been idle for a second parks in its
+// turn: it closes its files. A log can be converted from an owner's to a replica's and back.
 //
 // # Failures
 //
@@ -143,10 +142,6 @@
 //     They wake a quiescent leader, so that they do not time out.
 //
 // These rules only choose when Raft campaigns. No read relies on a leader's lease, so forgetting a live leader is safe.
-//
-// A leader that has had no proposal since a start, or since a node came or went, quiesces as soon as its followers have
-// caught up. Otherwise its heartbeats would cost more than its election. The same holds for a leader that a late
-// heartbeat response has woken.
 //
 // When a node returns, the quiescent leaders wake in turns too, with slots of their own (raftstore/catchupslots.go).
 // Each keeps its slot until the returned member has caught up, or for three election timeouts. A proposal or a message
@@ -220,7 +215,6 @@
 // one flush. It is cleared when the written entries are flushed and none has come for a time, and at a clean stop:
 //
 //   - usually: 1 s.
-//   - on a busy shard: 5 s.
 //   - if the first entry came within 10 s of an earlier one: 10 s.
 //
 // An owner keeps the flag too. It holds its first written entry back until the flag is durable, and flushes after every
@@ -237,17 +231,16 @@
 //
 // # Idle writes
 //
-// An idle log writes its commit index and its promise, and later takes a checkpoint. It takes three checkpoints without
-// a pause, and then at most one in 30 seconds. No evidence waits for these writes. They have a budget for the whole
-// node (idlebudget.go), which says how many logs may begin them:
+// A log that has been idle for a second parks: it writes its commit index and its promise, and later takes a
+// checkpoint. It takes three checkpoints without a pause, and then at most one in 30 seconds. No evidence waits for
+// these writes. The logs of a shard take turns at them, the longest idle first (park.go). A node gives so many turns:
 //
-//   - if the node has appended within a second, or its disk is saturated: 32 at once, and then 3.3 a second; each may
-//     go on for 3 s.
+//   - if it has appended within a second, or its disk is saturated: 32 at once, and then 3.3 a second.
 //   - otherwise: 320 a second.
 //
-// A log that gets no turn parks by a deadline of 150 to 300 s, or in its first pause after that. The budget does not
-// apply to a written queue's flush or flag, to work that frees space, or to the commit index of the control log. A log
-// with unflushed writes parks without it, so that the store can close its file.
+// A log waits for at most 300 s. An append ends its wait, so on a loaded node a queue that gets a message every few
+// seconds makes no idle writes. The turns do not apply to a written queue's flush or flag, to work that frees space, or
+// to the commit index of the control log. A log with unflushed writes needs none, so that the store can close its file.
 //
 // Other background work yields to appends too:
 //
@@ -292,27 +285,18 @@
 // flushes a change of members before it acknowledges a later entry, so it has acknowledged nothing in any other set. A
 // minority that lost power thus raises no event when a later change makes it a majority.
 //
-// # Busy shards
+// # Timers
 //
-// A shard is busy after three ticks of 100 ms with more than 32 appends each, until half a second passes without such a
-// tick. An append that follows its queue's last one after one to five seconds counts as eight, because the queue would
-// otherwise have closed its files in between. The queues of a busy shard leave out what their appends make redundant
-// (raftstore/busy.go):
+// Each group has at most one deadline, in its shard's timerList. A tick visits only the groups whose deadlines have
+// come. The next tick of a replica depends on what it waits for (replicatick.go):
 //
-//   - A leader. Saves: ticks of Raft, and so heartbeats. Until: a member has been silent for a third of an election
-//     timeout, or has not acknowledged an append within a heartbeat interval.
-//   - A follower. Saves: ticks of Raft, which it makes up later. Until: no append has arrived for a third of an
-//     election timeout.
-//   - Any replica. Saves: two of three visits at a tick. Until: Raft may need a tick, or the queue has other work than
-//     messages.
-//   - Any replica. Saves: writing the commit index alone. Until: the queue has not appended for a second.
-//   - Any replica. Saves: closing the files of an idle queue, with its flushes and checkpoint. Until: the queue has
-//     been idle for five seconds, instead of one.
-//
-// With 1,000 queues that each get about one message a second, these rules double the rate and halve the CPU time of a
-// message. That is from two alternating runs of bench sweep --queues 1000 --round-robin --in-flight 16 on two cores,
-// against a build whose shard.busy is always false. At five messages a second for each queue, they save a tenth of the
-// CPU time.
+//   - a leader with an outstanding entry, or a member that is behind: every two ticks.
+//   - a leader that waits for nothing: after two ticks. It then quiesces (quiesce.go).
+//   - a follower: half an election timeout after its leader's last message, or at least three ticks more than a
+//     heartbeat interval, and then every tick. Raft then gets the ticks that it has missed.
+//   - a replica without a leader: when its election has a step to take.
+//   - a replica with a repair, a missing body, a stalled flush or anything else that a round retries: every tick.
+//   - any other quiescent replica: never. The beats of its leader's node replace the heartbeats (liveness.go).
 //
 // # Returning space
 //
@@ -348,7 +332,6 @@
 //   - the settle. When: with the queue's next entry, or alone. Requests: 0 or 1.
 //   - a commit of the file system's journal. When: in a round with syncfs, at the first write to a block, and to renew
 //     an id; the logs of a round share it. Requests: 2 or more.
-//   - the commit index alone, and the promise. When: when no entry follows, and when the log parks. Requests: 1 or 2,
-//     and a commit.
+//   - the commit index and the promise. When: when the log parks. Requests: 1, and a commit.
 //   - a checkpoint. When: after the log has parked. Requests: 1, and two commits.
 package raftstore

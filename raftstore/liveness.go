@@ -36,11 +36,10 @@ func (h *Host) silence(n NodeID) int64 {
 	return 0
 }
 
-// announceSilence tells the shards of each node whose silence has reached a limit in this tick.
+// announceSilence tells the shards of a silent node, once in each election timeout.
 func (h *Host) announceSilence() {
-	timeout := int64(h.o.ElectionTicks)
 	for _, n := range h.nodesUp() {
-		if silence := h.silence(n); silence == timeout || silence == idleSilenceTimeouts*timeout {
+		if silence := h.silence(n); silence > 0 && silence%int64(h.o.ElectionTicks) == 0 {
 			for _, s := range h.shards {
 				s.nodeChanged(nodeChange{node: n, silence: silence})
 			}

@@ -1,6 +1,7 @@
 package raftstore
 
 import (
+	"errors"
 	"testing"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -91,5 +92,37 @@ func TestNodeWithoutBeatsIsNotSilent(t *testing.T) {
 	c.usedLately(lead)
 	if c.tick(5 * ElectionTicksDefault); c.leads(1) != lead || lead.kvs[1].now().Term != term {
 		t.Error("the group has elected")
+	}
+}
+
+// A node that has been silent for long is still watched, because its other shards can take over groups meanwhile.
+func TestSilenceIsAnnouncedAgain(t *testing.T) {
+	c, lead := quiescentCluster(t, 45)
+	for _, n := range c.rest(lead) {
+		n.host.nodes.list[lead.id].aliveAt -= 10 * ElectionTicksDefault
+	}
+	tick := c.silenceOf(lead)["paused"]
+	for range ElectionTicksDefault + 2 {
+		tick()
+	}
+	if c.leads(1) == lead {
+		t.Error("the silent node still leads")
+	}
+}
+
+// The followers of a leader that halts while they are quiescent elect another, also if its announcement is lost.
+func TestHaltedLeaderRepeatsItsAnnouncement(t *testing.T) {
+	c, lead := quiescentCluster(t, 46)
+	c.drop = func(p *packet) bool { return p.kind == "raft" }
+	r := c.group(lead, 1)
+	r.state.halt(errors.New("a flush has failed"))
+	r.handle.enqueue()
+	c.settle()
+	c.drop = nil
+	if c.tick(3*ElectionTicksDefault + 2); c.leads(1) == nil || c.leads(1) == lead {
+		t.Error("no other node leads")
+	}
+	if c.tick((stopRepeats + 1) * ElectionTicksDefault); r.handle.timer.at != 0 {
+		t.Error("the halted replica keeps a deadline")
 	}
 }

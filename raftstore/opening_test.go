@@ -156,3 +156,15 @@ func TestFirstEpochOfAnOwnerIsDurableWithItsLog(t *testing.T) {
 		t.Errorf("the epochs are %d and %d", first.term, second.term)
 	}
 }
+
+// A group in use brings its member up to date while that node is still opening others, however quickly it commits.
+func TestGroupInUseReachesAnOpeningNode(t *testing.T) {
+	c, _ := returnOfANode(t)
+	for range testTimeout {
+		c.nodes[0].kvs[1].must(note("now"))
+		c.tick(1)
+	}
+	if c.tick(quiesceTicks); !c.caughtUp(1) || c.caughtUp(2) {
+		t.Errorf("caught up with proposals: %t; without: %t", c.caughtUp(1), c.caughtUp(2))
+	}
+}

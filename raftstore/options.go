@@ -22,8 +22,8 @@ type HostOptions struct {
 	// zero. A log that holds mostly live bodies may grow sixteen times as much. A large state needs more growth, so that
 	// snapshots keep a fixed share of the work.
 	SnapshotBytes int64
-	// ParkTicks is the number of idle ticks after which a group closes its files; 10 if zero. A shard that appends at
-	// a high rate waits five times as long.
+	// ParkTicks is the number of idle ticks after which a group closes its files; 10 if zero. On a loaded node it may
+	// then wait for its turn.
 	ParkTicks int
 	// FlushTicks is the most ticks that a written entry (Batch.Written) waits until its flush begins; 10 if zero.
 	FlushTicks int

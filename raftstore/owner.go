@@ -367,7 +367,7 @@ func (o *owner) deadline() int64 {
 	switch {
 	case o.state.ended():
 		return 0
-	case o.hard.paused || o.state.phase != phaseOpen || o.state.noSpaceErr != nil && o.snap.releases.any():
+	case o.hard.paused || o.state.phase != phaseOpen:
 		return o.shard.now + 1
 	}
 	return earliest(o.parkAt(), o.hard.flag.dueAt(o.host))
@@ -385,7 +385,7 @@ func (o *owner) expired() workSet {
 	if o.writing == nil || !o.writing.proposals[0].batch.Written {
 		o.hard.flag.tick(&o.flushes)
 	}
-	if o.hard.paused || o.tasks.snapshotUrgent() || o.state.phase != phaseOpen {
+	if o.hard.paused || o.state.phase != phaseOpen {
 		o.hard.paused = false
 		return workAll
 	}

@@ -200,8 +200,9 @@ func (p *peers) heldBy(own, last Index, clock int64) (held [MaxVoters]Index) {
 }
 
 // allCaughtUp reports whether a majority of the voters is up, and every member that is up has acknowledged the leader's
-// last index in the current epoch of its node. An unopened member counts as down.
-func (p *peers) allCaughtUp(last Index, now int64) bool {
+// last index in the current epoch of its node. An unopened member counts as down unless the group is in use: the
+// leader's heartbeats then make its node open it first.
+func (p *peers) allCaughtUp(last Index, inUse bool, now int64) bool {
 	voters, upVoters, all := 0, 0, true
 	for _, pr := range p.raft.progress() {
 		m, ok := p.members.conf.find(pr.id)
@@ -213,7 +214,7 @@ func (p *peers) allCaughtUp(last Index, now int64) bool {
 		if !m.Learner {
 			voters++
 		}
-		if !self && (!up || p.unopened(m, epoch)) {
+		if !self && (!up || !inUse && p.unopened(m, epoch)) {
 			continue
 		}
 		if !m.Learner {

@@ -80,8 +80,8 @@ func (q *quiescer) leaderMay(applied Index, now int64) bool {
 		return false
 	}
 	last := q.writer.log.Last().Index
-	return q.raft.commit == last && applied == last && (q.peers.allCaughtUp(last, now) || off.quiesceCaughtUp) &&
-		!q.raft.transferring()
+	return q.raft.commit == last && applied == last && !q.raft.transferring() &&
+		(q.peers.allCaughtUp(last, q.inUse(), now) || off.quiesceCaughtUp)
 }
 
 // followerMay reports whether a follower that stores the entry last has the log of a leader which quiesces there. gated

@@ -30,6 +30,9 @@ func (r *replica) passTime() {
 
 // deadline implements shardGroup.
 func (r *replica) deadline() int64 {
+	if r.repeatsStop() {
+		return (r.shard.now/r.peers.election + 1) * r.peers.election
+	}
 	if r.state.ended() {
 		return 0
 	}
@@ -39,6 +42,12 @@ func (r *replica) deadline() int64 {
 		return at
 	}
 	return earliest(at, r.shard.now+r.timer.tickAt-r.now)
+}
+
+// repeatsStop reports whether this is a halted leader whose followers may still be quiescent. Nothing else would wake
+// them, because its node is alive.
+func (r *replica) repeatsStop() bool {
+	return r.state.halted() && r.state.phase == phaseOpen && r.sender.stopRepeats > 0
 }
 
 // nextTick returns when the replica needs a tick, or 0. A message that takes its usual time causes none.
@@ -69,6 +78,9 @@ func (r *replica) patience() int64 {
 // expired implements shardGroup. Raft gets at most one of the ticks by which the shard is late, so that a replica does
 // not take that delay for a silent leader.
 func (r *replica) expired() workSet {
+	if r.repeatsStop() {
+		r.sender.repeatStop()
+	}
 	if r.passTime(); r.state.ended() {
 		return 0
 	}

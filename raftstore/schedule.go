@@ -21,7 +21,8 @@ type groupHandle struct {
 	work     workSet // is not empty exactly while the group takes part in the current round
 	listed   bool    // shard.members[place] is this handle
 	place    int
-	flushing bool // the handle is in shard.flushing
+	flushing bool  // the handle is in shard.flushing
+	roundAt  int64 // the tick of the group's last round
 	timer    timer
 	wait     waitState
 }
@@ -90,7 +91,11 @@ func (m *groupHandle) taskAt() int64 {
 	if g.state.closed() || g.state.halted() {
 		return 0
 	}
-	return earliest(earliest(g.tasks.space.due, g.tasks.checkpoint.due), m.wait.jobsAfter)
+	at := earliest(earliest(g.tasks.space.due, g.tasks.checkpoint.due), m.wait.jobsAfter)
+	if urgent := g.tasks.snapshotUrgentAt(); urgent > m.roundAt { // one round begins it, or lets it wait for its slot
+		return earliest(at, urgent)
+	}
+	return at
 }
 
 // awaitFlush adds the group to those that get a round when their flush ends.

@@ -22,6 +22,7 @@ type sender struct {
 
 	muted         bool // responses to heartbeats are dropped
 	stopAnnounced bool // announceStop has run
+	stopRepeats   int  // calls of repeatStop that are left
 }
 
 // sendRaft sends a message from a Ready, other than a snapshot, to another node.
@@ -129,7 +130,7 @@ func (s *sender) announceStop(now int64) {
 	if !s.raft.isLeader() || s.stopAnnounced || off.announceStop {
 		return
 	}
-	s.stopAnnounced = true
+	s.stopAnnounced, s.stopRepeats = true, stopRepeats
 	next := s.peers.bestTransferee(now, nil).id
 	s.peers.each(func(m Member, pr memberProgress) {
 		beat := newMessage(raftpb.MsgHeartbeat, s.members.self, m.Replica, s.raft.term)
@@ -139,6 +140,17 @@ func (s *sender) announceStop(now int64) {
 			s.sendMessage(m.Node, newMessage(raftpb.MsgTimeoutNow, s.members.self, m.Replica, s.raft.term))
 		}
 	})
+}
+
+// stopRepeats is how often a halted leader calls repeatStop.
+const stopRepeats = 3
+
+// repeatStop wakes the members, in case announceStop's messages were lost. Their own timers then replace the leader.
+func (s *sender) repeatStop() {
+	s.stopRepeats--
+	for _, m := range s.members.conf.members {
+		s.sendCampaignRequest(m)
+	}
 }
 
 // sendCampaignRequest asks a voter to campaign, or a leader to send heartbeats. The request is a heartbeat response

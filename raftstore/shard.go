@@ -141,6 +141,7 @@ func (s *shard) round() bool {
 	for _, m := range s.groups {
 		m.group.beginTask()
 		s.waits.note(m)
+		m.roundAt = s.now
 		m.setDeadline()
 		m.work = 0
 	}

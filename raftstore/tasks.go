@@ -170,10 +170,18 @@ func (t *taskRunner) finishJob(err error, awaited bool) {
 	t.proposals.refuse(len(t.proposals.unanswered()), storeError(err))
 }
 
-// snapshotUrgent reports whether the disk is full and a snapshot would free the space of settled bodies.
+// snapshotUrgentAt returns the tick from which a snapshot is urgent, or 0. It is if the disk is full, and it would free
+// the space of settled bodies.
+func (t *taskRunner) snapshotUrgentAt() int64 {
+	if t.host.DiskOf(t.host.o.Node)&DiskNoSpace == 0 || !t.snap.releases.any() || off.urgentSnapshot {
+		return 0
+	}
+	return t.snap.at + snapshotPauseTicks
+}
+
 func (t *taskRunner) snapshotUrgent() bool {
-	return t.host.DiskOf(t.host.o.Node)&DiskNoSpace != 0 && t.snap.releases.any() && !off.urgentSnapshot &&
-		t.host.clock.Load()-t.snap.at >= snapshotPauseTicks
+	at := t.snapshotUrgentAt()
+	return at != 0 && at <= t.host.clock.Load()
 }
 
 // beginSnapshot has a worker write the machine's state, if a snapshot is due and the host's slot is free.

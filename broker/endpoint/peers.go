@@ -27,7 +27,7 @@ const (
 	// PeerUniStreamsMax bounds the unidirectional ones: heartbeats, and bodies per shard.
 	PeerUniStreamsMax = 256
 	// PeerIdleMax is how long a node may be silent before it counts as gone. It equals the longest default election
-	// timeout, so a quiescent group learns of its leader's failure no later than an active one.
+	// timeout.
 	PeerIdleMax = 3 * time.Second
 	// peerKeepAlive is short, because only a packet draws the ICMP error that shows a dead node.
 	peerKeepAlive = 250 * time.Millisecond
