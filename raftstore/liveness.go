@@ -23,7 +23,8 @@ func (h *Host) receiveAlive(n NodeID) {
 	h.nodes.mu.Lock()
 	defer h.nodes.mu.Unlock()
 	if s := h.nodes.list[n]; s != nil && s.up {
-		s.beats, s.aliveAt = true, h.clock.Load()
+		s.beats = true
+		s.aliveAt = h.clock.Load()
 	}
 }
 

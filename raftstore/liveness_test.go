@@ -44,7 +44,8 @@ func TestQuiescentLeaderFallsSilent(t *testing.T) {
 	for _, how := range []string{"paused", "stuck shard", "cut off in one direction"} {
 		for _, timeouts := range []int{1, idleSilenceTimeouts} {
 			c, lead := quiescentCluster(t, 42)
-			if c.tick(inUseTimeouts * ElectionTicksDefault); timeouts == 1 {
+			c.tick(inUseTimeouts * ElectionTicksDefault)
+			if timeouts == 1 {
 				c.usedLately(lead)
 			}
 			tick, ticks := c.silenceOf(lead)[how], 0
@@ -90,7 +91,8 @@ func TestNodeWithoutBeatsIsNotSilent(t *testing.T) {
 	lead := c.leader(1)
 	term := lead.kvs[1].now().Term
 	c.usedLately(lead)
-	if c.tick(5 * ElectionTicksDefault); c.leads(1) != lead || lead.kvs[1].now().Term != term {
+	c.tick(5 * ElectionTicksDefault)
+	if c.leads(1) != lead || lead.kvs[1].now().Term != term {
 		t.Error("the group has elected")
 	}
 }
@@ -119,10 +121,12 @@ func TestHaltedLeaderRepeatsItsAnnouncement(t *testing.T) {
 	r.handle.enqueue()
 	c.settle()
 	c.drop = nil
-	if c.tick(3*ElectionTicksDefault + 2); c.leads(1) == nil || c.leads(1) == lead {
+	c.tick(3*ElectionTicksDefault + 2)
+	if c.leads(1) == nil || c.leads(1) == lead {
 		t.Error("no other node leads")
 	}
-	if c.tick((stopRepeats + 1) * ElectionTicksDefault); r.handle.timer.at != 0 {
+	c.tick((stopRepeats + 1) * ElectionTicksDefault)
+	if r.handle.timer.at != 0 {
 		t.Error("the halted replica keeps a deadline")
 	}
 }

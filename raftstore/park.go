@@ -126,11 +126,12 @@ func (g *groupBase) mayPark() bool {
 	if at := g.parkAt(); at == 0 || g.shard.now < at {
 		return false
 	}
-	if !p.needTurn || g.log.FlushedEnd().Less(g.log.End()) || queue.Len() == 0 && g.host.idle.take() {
+	if !p.needTurn || g.log.FlushedEnd().Less(g.log.End()) || (queue.Len() == 0 && g.host.idle.take()) {
 		p.needTurn = false
 		return true
 	}
-	p.place, p.since = queue.PushBack(g), g.shard.now
+	p.place = queue.PushBack(g)
+	p.since = g.shard.now
 	return false
 }
 

@@ -69,7 +69,8 @@ func TestNoHeartbeatsBetweenAppends(t *testing.T) {
 	for _, every := range []int{1, 2, 3, 4, 20} {
 		c := newWatchedCluster(t, 1)
 		term := c.lead.kvs[1].now().Term
-		if c.run(60, every); c.beats != 0 {
+		c.run(60, every)
+		if c.beats != 0 {
 			t.Errorf("%d heartbeats with an append every %d ticks", c.beats, every)
 		}
 		for _, n := range c.nodes {
@@ -212,7 +213,8 @@ func TestMessagesCauseNoTicks(t *testing.T) {
 		c.put()
 		c.tickAll()
 		for _, n := range c.nodes {
-			if n.host.Step(); len(n.host.shards[0].groups) > 0 {
+			n.host.Step()
+			if len(n.host.shards[0].groups) > 0 {
 				t.Fatalf("a tick gives the group of node %d a round", n.id)
 			}
 		}
@@ -229,13 +231,12 @@ func TestMessagesCauseNoTicks(t *testing.T) {
 func TestPreVotesDoNotDelayATimeout(t *testing.T) {
 	c := newWatchedCluster(t, 10)
 	c.put()
-	c.lose = func(p *packet) bool { return p.from == c.lead.id && carries(p) || p.to == c.lead.id }
-	c.group(c.rest(c.lead)[0], 1).raft.forgetLeader()
-	c.group(c.rest(c.lead)[0], 1).handle.enqueue()
-	waits := c.group(c.rest(c.lead)[1], 1)
-	c.cut[[2]NodeID{c.lead.id, c.rest(c.lead)[0].id}] = true
-	c.cut[[2]NodeID{c.lead.id, c.rest(c.lead)[1].id}] = true
-	if c.tick(2 * ElectionTicksDefault); waits.raft.leader() == c.lead.self {
+	asks, waits := c.group(c.rest(c.lead)[0], 1), c.group(c.rest(c.lead)[1], 1)
+	c.isolate(c.lead, true)
+	asks.raft.forgetLeader()
+	asks.handle.enqueue()
+	c.tick(2 * ElectionTicksDefault)
+	if waits.raft.leader() == c.lead.self {
 		t.Error("the follower still follows the silent leader")
 	}
 }

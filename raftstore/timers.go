@@ -24,12 +24,14 @@ func (l *timerList) set(m *groupHandle, at int64) {
 	if at != 0 {
 		at = max(at, l.done+1)
 	}
-	if t.at = at; t.slot != 0 && t.slot <= at {
+	t.at = at
+	if t.slot != 0 && t.slot <= at {
 		return
 	}
 	l.remove(m)
 	if at != 0 {
-		t.slot, t.place = at, len(l.slots[at])
+		t.slot = at
+		t.place = len(l.slots[at])
 		l.slots[at] = append(l.slots[at], m)
 	}
 }
@@ -44,7 +46,8 @@ func (l *timerList) remove(m *groupHandle) {
 	slot[t.place] = slot[last]
 	slot[t.place].timer.place = t.place
 	slot[last] = nil
-	if l.slots[t.slot] = slot[:last]; last == 0 {
+	l.slots[t.slot] = slot[:last]
+	if last == 0 {
 		delete(l.slots, t.slot)
 	}
 	t.slot = 0
@@ -56,7 +59,8 @@ func (l *timerList) expire(now int64, due []*groupHandle) []*groupHandle {
 		slot := l.slots[l.done+1]
 		delete(l.slots, l.done+1)
 		for _, m := range slot {
-			if m.timer.slot = 0; m.timer.at > now {
+			m.timer.slot = 0
+			if m.timer.at > now {
 				l.set(m, m.timer.at)
 			} else {
 				due = append(due, m)

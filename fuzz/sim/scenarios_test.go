@@ -161,8 +161,9 @@ func TestMembershipInPartition(t *testing.T) {
 // twoVotes cuts the power of a node while it votes.
 func twoVotes(s *scene) {
 	voter := s.node(3)
-	voter.speed = 0.2 // node 2 calls the election
-	s.Cut(1, 3)       // a node that is the last to lose its leader wins at once
+	s.Run(10 * second) // after the idle writes, the voter's next write is its vote
+	voter.speed = 0.2  // node 2 calls the election
+	s.Cut(1, 3)        // a node that is the last to lose its leader wins at once
 	s.RunUntil("the voter has lost its leader", func() bool { return !voter.peers[1] })
 	s.Run(100 * millisecond)
 	s.Isolate(1)
