@@ -61,7 +61,9 @@ func (p *Peers) serve(ctx context.Context, from raftstore.NodeID, request []byte
 	case callMembers:
 		return p.serveMembers(content)
 	case callVersion:
-		p.registry.ReadAsLeader(func(s *control.State) { reply = binary.BigEndian.AppendUint64(nil, s.Version()) })
+		if p.registry.ConfirmLeader(ctx) {
+			p.registry.Read(func(s *control.State) { reply = binary.BigEndian.AppendUint64(nil, s.Version()) })
+		}
 		return reply, nil
 	case callAdmin:
 		return p.serveAdmin(ctx, content)
@@ -144,10 +146,6 @@ func (p *Peers) callForNumber(ctx context.Context, to raftstore.NodeID, kind byt
 	return binary.BigEndian.Uint64(b), true
 }
 
-// leaderDoubt is how long after a pause a control leader does not trust its own registry. The others may have elected
-// another leader, and this node needs that time to learn of it.
-const leaderDoubt = 1500 * time.Millisecond
-
 // catchUp waits until this node's registry has everything that the control leader had at the time of the call. It
 // returns false if that takes longer than registry.LeaderTimeout. If the timeout fires late, this process was paused,
 // and the wait begins again.
@@ -161,7 +159,7 @@ func (p *Peers) catchUpOnce(ctx context.Context) bool {
 	defer cancel()
 	for {
 		l, turnover := p.registry.Leadership()
-		if l.Leads && !p.pauses.EndedWithin(leaderDoubt) {
+		if l.Leads && p.registry.ConfirmLeader(ctx) {
 			return true
 		}
 		if !l.Leads && l.Leader != 0 {

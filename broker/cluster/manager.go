@@ -307,7 +307,6 @@ func (m *Manager) Start(l *endpoint.Listener) {
 	m.tasks.run(m.owners.review)
 	if m.Peers != nil {
 		m.Peers.start(l, m.Replicas.host)
-		m.tasks.run(m.Peers.pauses.Run)
 		m.tasks.run(m.bootstrap)
 		m.tasks.run(m.linker.run)
 		m.tasks.run(m.leaveIfStale)

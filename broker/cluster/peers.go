@@ -19,7 +19,6 @@ import (
 	"weida/broker/endpoint/peer"
 	"weida/broker/endpoint/transport"
 	"weida/broker/session"
-	"weida/internal/host/pause"
 	"weida/raftstore"
 )
 
@@ -39,7 +38,6 @@ type Peers struct {
 	links      *peer.Links
 	batcher    commandBatcher
 	states     linkStates
-	pauses     pause.Watch
 	started    sync.Once
 	host       atomic.Pointer[raftstore.Host] // set when the links start
 	serving    atomic.Bool                    // the control log is open, so calls are answered

@@ -398,6 +398,21 @@ func (r *Registry) ReadAsLeader(f func(*control.State)) bool {
 	return r.leadership.Leads
 }
 
+// ConfirmLeader reports whether a majority still has this node as the control leader. The state then has every change
+// that was committed before the call. A leader that was paused or cut off learns of its successor only later.
+func (r *Registry) ConfirmLeader(ctx context.Context) bool {
+	result := make(chan error, 1)
+	if r.group.Confirm(func(err error) { result <- err }) != nil {
+		return false
+	}
+	select {
+	case err := <-result:
+		return err == nil
+	case <-ctx.Done():
+		return false
+	}
+}
+
 // StateLocked returns the state to the reconciler's runtime.
 func (r *Registry) StateLocked() *control.State { return r.state }
 

@@ -111,3 +111,35 @@ func TestChangesOfADeposedControlLeaderGoToItsSuccessor(t *testing.T) {
 		clients.Wait()
 	})
 }
+
+// The others elect before the old leader notices that it is cut off.
+func TestDeposedControlLeaderDoesNotTakeItsRegistryForCurrent(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		c := inprocess.Relay(inprocess.New(t, 3))
+		c.StartAll()
+		r := &rig.Cluster{Cluster: c.Cluster}
+		r.AwaitNewestVersion()
+		leadControl(r, 0)
+		create := func(node int, name string) bool {
+			res, err := c.Nodes[node].Mutate(c.Ctx, control.Mutation{
+				Verb: control.Apply, Kind: control.KindExchange, Name: name,
+				Exchange: &control.ExchangeSpec{Type: control.ExchangeFanout},
+			})
+			return err == nil && res.Err == nil
+		}
+		r.Until("the group is in use", func() bool { return create(0, "before") })
+		time.Sleep(500 * time.Millisecond) // it is quiescent now
+		c.Network.Set(relay.Faults{Cut: relay.Isolate(0, true)})
+		r.Until("another node leads", func() bool {
+			second, _ := rig.PartsOf(c.Nodes[1]).Cluster.Registry.Leadership()
+			third, _ := rig.PartsOf(c.Nodes[2]).Cluster.Registry.Leadership()
+			return second.Leads || third.Leads
+		})
+		if rig.ViewOf(c.Nodes[0]).CatchUp(c.Ctx) {
+			t.Error("the deposed leader says that it has caught up")
+		}
+		c.Network.Set(relay.Faults{})
+		r.Until("it catches up with its successor", func() bool { return rig.ViewOf(c.Nodes[0]).CatchUp(c.Ctx) })
+	})
+}
