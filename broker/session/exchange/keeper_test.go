@@ -29,9 +29,10 @@ func absentRouter(t *testing.T, note func() bool) (*Router, *Message) {
 		Dial: func(context.Context) (*client.Client, error) {
 			return nil, &wire.Error{Code: wire.NoQuorum}
 		},
-		AwaitQueue: func(context.Context, uint64) error { return nil },
-		OwnUIDs:    func() uint64 { return math.MaxUint64 },
-		KeptMax:    KeptMax,
+		AwaitQueue:   func(context.Context, uint64) error { return nil },
+		OwnUIDs:      func() uint64 { return math.MaxUint64 },
+		KeptMax:      KeptMax,
+		ReportMissed: func(context.Context, uint64) bool { return false },
 	})
 	t.Cleanup(r.Close)
 	q := &destination{name: "q", uid: 1, exclusiveTo: "absent"}
