@@ -14,7 +14,7 @@ import (
 //	is quiescent                       ◀── a response ◀─────────────────────  no: that wakes the leader
 //	                                   ◀── a request ◀─────────────────────── no frame for half an election timeout
 //
-// A raft message, a proposal or a configuration change wakes a replica. So does a node that comes, goes or falls silent:
+// A raft message, a proposal or a configuration change wakes a replica. So does a node that comes, goes or is silent:
 // the liveness of nodes replaces the heartbeats of all their groups. When the leader's node is gone, the followers
 // forget the leader, because they would refuse to vote otherwise. Their elections then choose the one that campaigns.
 
