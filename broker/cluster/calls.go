@@ -24,6 +24,7 @@ const (
 	// callJoin asks for the id of the caller's replica of the control log. The reply is 8 bytes; zero if it has none.
 	callJoin = 3
 	// callVersion asks for the control leader's registry version. The reply is 8 bytes, or empty from any other node.
+	// It may carry the term in which the caller follows that leader, in 8 bytes.
 	callVersion = 4
 	// callMembers carries a registry version in 8 bytes. The reply is a memberList in JSON, empty unless it is later.
 	callMembers = 5
@@ -61,15 +62,22 @@ func (p *Peers) serve(ctx context.Context, from raftstore.NodeID, request []byte
 	case callMembers:
 		return p.serveMembers(content)
 	case callVersion:
-		if p.registry.ConfirmLeader(ctx) {
-			p.registry.Read(func(s *control.State) { reply = binary.BigEndian.AppendUint64(nil, s.Version()) })
-		}
-		return reply, nil
+		return p.serveVersion(ctx, from, content), nil
 	case callAdmin:
 		return p.serveAdmin(ctx, content)
 	default:
 		return nil, fmt.Errorf("unknown call kind %d from node %d; the nodes run different versions", kind, uint64(from))
 	}
+}
+
+// serveVersion returns the registry's version if a majority has this node as its leader. In a small cluster the caller
+// completes that majority, which saves a round trip.
+func (p *Peers) serveVersion(ctx context.Context, from raftstore.NodeID, term []byte) (reply []byte) {
+	confirmed := len(term) == 8 && p.registry.LeadsMajorityWith(from, raftstore.Term(binary.BigEndian.Uint64(term)))
+	if confirmed || p.registry.ConfirmLeader(ctx) {
+		p.registry.Read(func(s *control.State) { reply = binary.BigEndian.AppendUint64(nil, s.Version()) })
+	}
+	return reply
 }
 
 // serveCommand proposes another node's command, if this node leads and the command could change the state.
@@ -137,9 +145,9 @@ func (p *Peers) Ask(ctx context.Context, to raftstore.NodeID, request []byte) ([
 	return p.links.Call(ctx, to, append([]byte{callAdmin}, request...))
 }
 
-// callForNumber makes a call that has no content and whose reply is one number.
-func (p *Peers) callForNumber(ctx context.Context, to raftstore.NodeID, kind byte) (uint64, bool) {
-	b, err := p.links.Call(ctx, to, []byte{kind})
+// callForNumber makes a call whose reply is one number.
+func (p *Peers) callForNumber(ctx context.Context, to raftstore.NodeID, request []byte) (uint64, bool) {
+	b, err := p.links.Call(ctx, to, request)
 	if err != nil || len(b) != 8 {
 		return 0, false
 	}
@@ -163,7 +171,9 @@ func (p *Peers) catchUpOnce(ctx context.Context) bool {
 			return true
 		}
 		if !l.Leads && l.Leader != 0 {
-			if version, ok := p.callForNumber(ctx, l.Leader, callVersion); ok {
+			request := binary.BigEndian.AppendUint64([]byte{callVersion}, uint64(l.Term))
+			version, ok := p.callForNumber(ctx, l.Leader, request)
+			if ok {
 				return p.registry.AwaitIndex(ctx, version) == nil
 			}
 		}

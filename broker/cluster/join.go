@@ -282,7 +282,7 @@ func (j *joiner) requestReplica(ctx context.Context) error {
 			if n := res.Node; n != nil && n.Status.Disk == s.disk && s.follows(&n.Status) {
 				register.After = n.Status.Nonce // an earlier start of this directory registered, and missed the reply
 			}
-			id, _ = j.peers.callForNumber(ctx, member, callJoin)
+			id, _ = j.peers.callForNumber(ctx, member, []byte{callJoin})
 			return id != 0 && id != uint64(j.replica), err
 		})
 	if done {

@@ -413,6 +413,27 @@ func (r *Registry) ConfirmLeader(ctx context.Context) bool {
 	}
 }
 
+// LeadsMajorityWith reports whether this node leads in a term, and is a majority of the voters together with one other
+// node. If that node is in the term too, there is no later leader.
+func (r *Registry) LeadsMajorityWith(other raftstore.NodeID, term raftstore.Term) bool {
+	group := r.group.Status().Replication
+	l, _ := r.Leadership()
+	if !l.Leads || l.Term != term || group == nil || group.Joint || !slices.Equal(group.Committed, group.Current) {
+		return false
+	}
+	voters, agreeing := 0, 0
+	for _, m := range group.Current {
+		if m.Learner {
+			continue
+		}
+		voters++
+		if m.Node == l.Leader || m.Node == other {
+			agreeing++
+		}
+	}
+	return 2*agreeing > voters
+}
+
 // StateLocked returns the state to the reconciler's runtime.
 func (r *Registry) StateLocked() *control.State { return r.state }
 

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"sync"
 	"testing"
 	"time"
@@ -16,6 +17,7 @@ import (
 	"weida/fuzz/testbed/inprocess"
 	"weida/fuzz/testbed/relay"
 	"weida/fuzz/testbed/virtual"
+	"weida/raftstore"
 )
 
 // changesOf returns the preparation and the request for each kind of change.
@@ -112,34 +114,42 @@ func TestChangesOfADeposedControlLeaderGoToItsSuccessor(t *testing.T) {
 	})
 }
 
-// The others elect before the old leader notices that it is cut off.
+// The others elect before the old leader notices that it is cut off. Of five nodes, one still follows it.
 func TestDeposedControlLeaderDoesNotTakeItsRegistryForCurrent(t *testing.T) {
 	t.Parallel()
-	virtual.Test(t, func(t *testing.T) {
-		c := inprocess.Relay(inprocess.New(t, 3))
-		c.StartAll()
-		r := &rig.Cluster{Cluster: c.Cluster}
-		r.AwaitNewestVersion()
-		leadControl(r, 0)
-		create := func(node int, name string) bool {
-			res, err := c.Nodes[node].Mutate(c.Ctx, control.Mutation{
-				Verb: control.Apply, Kind: control.KindExchange, Name: name,
-				Exchange: &control.ExchangeSpec{Type: control.ExchangeFanout},
+	for _, nodes := range []int{3, 5} {
+		virtual.Run(t, strconv.Itoa(nodes), func(t *testing.T) {
+			c := inprocess.Relay(inprocess.New(t, nodes))
+			c.StartAll()
+			r := &rig.Cluster{Cluster: c.Cluster}
+			r.AwaitNewestVersion()
+			r.Until("all nodes vote", func() bool {
+				members := rig.PartsOf(c.Nodes[0]).Cluster.Registry.Group().Status().Replication.Committed
+				return len(members) == nodes && !slices.ContainsFunc(members, func(m raftstore.Member) bool { return m.Learner })
 			})
-			return err == nil && res.Err == nil
-		}
-		r.Until("the group is in use", func() bool { return create(0, "before") })
-		time.Sleep(500 * time.Millisecond) // it is quiescent now
-		c.Network.Set(relay.Faults{Cut: relay.Isolate(0, true)})
-		r.Until("another node leads", func() bool {
-			second, _ := rig.PartsOf(c.Nodes[1]).Cluster.Registry.Leadership()
-			third, _ := rig.PartsOf(c.Nodes[2]).Cluster.Registry.Leadership()
-			return second.Leads || third.Leads
+			leadControl(r, 0)
+			r.Until("the group is in use", func() bool {
+				res, err := c.Nodes[0].Mutate(c.Ctx, control.Mutation{
+					Verb: control.Apply, Kind: control.KindExchange, Name: "before",
+					Exchange: &control.ExchangeSpec{Type: control.ExchangeFanout},
+				})
+				return err == nil && res.Err == nil
+			})
+			time.Sleep(500 * time.Millisecond) // it is quiescent now
+			minority := nodes / 2
+			c.Network.Set(relay.Faults{Cut: func(from, to int) bool { return (from < minority) != (to < minority) }})
+			r.Until("another node leads", func() bool {
+				return slices.ContainsFunc(c.Nodes[minority:], func(n *broker.Node) bool {
+					l, _ := rig.PartsOf(n).Cluster.Registry.Leadership()
+					return l.Leads
+				})
+			})
+			last := rig.ViewOf(c.Nodes[minority-1])
+			if last.CatchUp(c.Ctx) {
+				t.Error("a node of the minority says that it has caught up")
+			}
+			c.Network.Set(relay.Faults{})
+			r.Until("it catches up with the new leader", func() bool { return last.CatchUp(c.Ctx) })
 		})
-		if rig.ViewOf(c.Nodes[0]).CatchUp(c.Ctx) {
-			t.Error("the deposed leader says that it has caught up")
-		}
-		c.Network.Set(relay.Faults{})
-		r.Until("it catches up with its successor", func() bool { return rig.ViewOf(c.Nodes[0]).CatchUp(c.Ctx) })
-	})
+	}
 }
