@@ -53,7 +53,8 @@ func (s *resourceRoutes) mayChange(c *httpapi.Call, m control.Mutation) error {
 func (s *resourceRoutes) mayBind(c *httpapi.Call, r status.BindRequest, remove bool) error {
 	statesCreators := r.Restore
 	who, _ := c.Principal() // an error comes with the zero Principal
-	byPublish := s.node.Registry().ClusterVersion >= feature.BindsByPublish
+	var byPublish bool
+	s.node.ReadState(func(state *control.State) { byPublish = state.ClusterVersion() >= feature.BindsByPublish })
 	for _, b := range r.Bindings {
 		statesCreators = statesCreators || len(b.CreatedBy) > 0
 		if byPublish && who.MayBindByPublish(cmp.Or(b.Exchange, b.Queue)) {

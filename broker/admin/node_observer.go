@@ -105,11 +105,17 @@ func (o *observer) localPresenter() *status.Presenter { return status.NewPresent
 func (o *observer) queueUID(c *httpapi.Call) (uint64, error) { return o.uidOfQueue(c, c.Name) }
 
 func (o *observer) uidOfQueue(c *httpapi.Call, name string) (uint64, error) {
-	reg := o.node.Registry()
-	if _, found := queues.find(&reg, name); !found && o.node.CatchUp(c.Context()) { // it may have been created just now
-		reg = o.node.Registry()
+	var q control.Queue
+	var found bool
+	find := func(state *control.State) { q, found = state.Queue(name) }
+	o.node.ReadState(find)
+	if !found && o.node.CatchUp(c.Context()) { // it may have been created just now
+		o.node.ReadState(find)
 	}
-	return uidOf(&reg, name)
+	if !found {
+		return 0, queues.notFound(name)
+	}
+	return q.Metadata.UID, nil
 }
 
 func uidOf(reg *status.Registry, queue string) (uint64, error) {

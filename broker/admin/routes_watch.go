@@ -10,6 +10,7 @@ import (
 
 	"weida/broker/admin/httpapi"
 	"weida/broker/api/status"
+	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/internal/host/wait"
 )
@@ -106,7 +107,7 @@ func (s *resourceRoutes) watchFrom(c *httpapi.Call, k *kind) (uint64, error) {
 	if last := c.Header.Get("Last-Event-ID"); last != "" {
 		text, ok = last, true
 	}
-	now := s.node.Registry().Version
+	now := registryVersion(s.node)
 	if !ok {
 		return now, nil
 	}
@@ -134,7 +135,7 @@ func (s *resourceRoutes) caughtUp(c *httpapi.Call, version uint64) uint64 {
 	defer cancel()
 	for {
 		moved := s.node.Moved()
-		now := s.node.Registry().Version
+		now := registryVersion(s.node)
 		if now >= version {
 			return now
 		}
@@ -142,6 +143,11 @@ func (s *resourceRoutes) caughtUp(c *httpapi.Call, version uint64) uint64 {
 			return now
 		}
 	}
+}
+
+func registryVersion(n Node) (version uint64) {
+	n.ReadState(func(state *control.State) { version = state.Version() })
+	return version
 }
 
 func compacted(v, now uint64, k *kind) *httpapi.Refusal {
@@ -165,7 +171,7 @@ type stream struct {
 func (s *stream) send(n Node) (more bool, err error) {
 	piece := n.Changes(s.at, watchPiece)
 	if piece.Gone {
-		return false, s.end(compacted(s.at, n.Registry().Version, s.kind))
+		return false, s.end(compacted(s.at, registryVersion(n), s.kind))
 	}
 	who, err := s.call.Principal()
 	if err != nil {

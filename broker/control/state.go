@@ -112,16 +112,25 @@ func (s *State) QueueName(uid uint64) string {
 
 // Queues is AllQueues without those of delayed exchanges.
 func (s *State) Queues() []Queue {
-	return slices.DeleteFunc(s.AllQueues(), func(q Queue) bool { return q.Spec.Delays })
+	return s.QueuesWhere(func(q *Queue) bool { return !q.Spec.Delays })
 }
 
 // AllQueues returns copies of all queues in order of name.
-func (s *State) AllQueues() []Queue {
-	list := make([]Queue, 0, len(s.queues))
+func (s *State) AllQueues() []Queue { return s.QueuesWhere(func(*Queue) bool { return true }) }
+
+// QueuesWhere returns copies of the queues that match, in order of name. matches must not change or keep a queue.
+func (s *State) QueuesWhere(matches func(*Queue) bool) []Queue {
+	var found []*Queue
 	for _, q := range s.queues {
-		list = append(list, q.clone())
+		if matches(q) {
+			found = append(found, q)
+		}
 	}
-	slices.SortFunc(list, func(a, b Queue) int { return strings.Compare(a.Metadata.Name, b.Metadata.Name) })
+	slices.SortFunc(found, func(a, b *Queue) int { return strings.Compare(a.Metadata.Name, b.Metadata.Name) })
+	list := make([]Queue, len(found))
+	for i, q := range found {
+		list[i] = q.clone()
+	}
 	return list
 }
 

@@ -116,7 +116,7 @@ func (o *Node) identityNames() identityNames {
 		{}: "", o.cluster.SharedIdentity(): "(connector)", access.LoopbackKey: "(loopback)", access.MoverKey: "(mover)",
 		access.ExchangeKey: "(exchange)",
 	}
-	for _, c := range o.registry.Copy().Clients {
+	for _, c := range o.registry.Clients() {
 		names[access.OwnerOf(c.Metadata.Name)] = c.Metadata.Name
 	}
 	return names

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 
 	"weida/broker/api/status"
+	"weida/broker/control"
 	"weida/broker/queue/engine"
 	"weida/broker/wire"
 	"weida/broker/wire/copies"
@@ -117,7 +118,9 @@ func (o *Node) sourceOf(q *engine.Queue, kind status.UserKind, u engine.Use) str
 	if uid == 0 {
 		return ""
 	}
-	for _, k := range o.registry.Copy().Connectors {
+	var connectors []control.Connector
+	o.registry.Read(func(s *control.State) { connectors = s.Connectors() })
+	for _, k := range connectors {
 		uses := k.Spec.Exchange != "" || !routed && k.Spec.Queue == q.Name()
 		if k.Metadata.UID == uid && k.Metadata.DeletionTimestamp == 0 && uses {
 			return k.Metadata.Name

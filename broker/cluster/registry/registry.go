@@ -65,7 +65,8 @@ type Registry struct {
 	halted     error
 	stale      chan struct{} // see Stale
 
-	copiedClients uint64 // the version of the clients in copied
+	clients        []control.Client // cache of Clients
+	clientsVersion uint64
 }
 
 // Leadership says who leads the control group.
@@ -476,13 +477,25 @@ func (r *Registry) Copy() status.Registry {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.copied.Version != r.state.Version() {
-		clients := r.copied.Clients
-		if t := control.ClientsOf(r.state); t.Version() != r.copiedClients {
-			clients, r.copiedClients = t.List(), t.Version()
-		}
-		r.copied = status.RegistryOf(r.state, clients)
+		r.copied = status.RegistryOf(r.state, r.clientsLocked())
 	}
 	return r.copied
+}
+
+// Clients returns the clients of Copy. Its cost does not depend on the queues.
+func (r *Registry) Clients() []control.Client {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.clientsLocked()
+}
+
+func (r *Registry) clientsLocked() []control.Client {
+	table := control.ClientsOf(r.state)
+	if table.Version() != r.clientsVersion {
+		r.clients = table.List()
+		r.clientsVersion = table.Version()
+	}
+	return r.clients
 }
 
 // Try returns the result that a mutation would have. It applies the mutation to a copy of the state.

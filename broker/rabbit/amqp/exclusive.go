@@ -3,7 +3,6 @@ package amqp
 import (
 	"context"
 	"fmt"
-	"slices"
 	"sync"
 	"time"
 
@@ -75,15 +74,15 @@ func (s *Server) sweepExclusive() {
 	var version uint64         // of the registry that they are from
 	for wait.Sleep(s.ctx, sweepInterval) {
 		process := s.o.Exclusive(0)
+		isOwn := func(q *control.Queue) bool {
+			owner := q.Spec.Lifetime.Exclusive
+			return owner.Node == process.Node && owner.Incarnation == process.Incarnation && !declare.IsDeleting(q)
+		}
 		s.declarer.Read(func(state *control.State) {
 			if state.Version() != version {
-				queues, version = state.Queues(), state.Version()
+				queues, version = state.QueuesWhere(isOwn), state.Version()
 			}
 		})
-		queues = slices.Clone(slices.DeleteFunc(queues, func(q control.Queue) bool { // the copy frees the others
-			owner := q.Spec.Lifetime.Exclusive
-			return owner.Node != process.Node || owner.Incarnation != process.Incarnation || declare.IsDeleting(&q)
-		}))
 		if orphans := s.orphansOf(queues); len(orphans) > 0 && s.declarer.CatchUp(s.ctx) {
 			s.deleteExclusive(s.ctx, orphans, "amqp")
 		}
