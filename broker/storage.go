@@ -34,8 +34,8 @@ type storage struct {
 
 // open opens the data directory.
 //
-// The logs get their share of the process's descriptors. The host gets one worker per sixteen, each with up to three open
-// files. The rest is for connections, large bodies in transit and connectors.
+// The logs get their share of the process's descriptors. The host gets one worker per sixteen, each with up to three
+// open files. The rest is for connections, large bodies in transit and connectors.
 func (s *storage) open(c *Config) error {
 	if err := fsync.CheckKernel(); err != nil {
 		return err

@@ -25,6 +25,7 @@ import (
 type fakeNode struct {
 	admintest.IdleNode
 	registry status.Registry
+	state    *control.State // has the same names and uids of queues
 	facts    status.Facts
 }
 
@@ -33,8 +34,12 @@ func newFakeNode(queues int) *fakeNode {
 	n.registry.Nodes = []control.Node{{
 		Metadata: control.Metadata{Name: "n1", UID: 1}, Status: control.NodeStatus{State: control.NodeMember, Voter: true},
 	}}
+	n.state = control.NewState()
 	for i := range uint64(queues) {
 		name := fmt.Sprintf("q%05d", i)
+		n.state.Apply(10+i, control.Command{Mutation: &control.Mutation{
+			Verb: control.Create, Kind: control.KindQueue, Name: name, At: 1, Queue: new(control.QueueSpec),
+		}})
 		n.registry.Queues = append(n.registry.Queues, control.Queue{
 			Kind:     control.KindQueue,
 			Metadata: control.Metadata{Name: name, UID: 10 + i}, Spec: control.QueueSpec{Replicas: 1},
@@ -49,6 +54,8 @@ func newFakeNode(queues int) *fakeNode {
 
 func (n *fakeNode) Registry() status.Registry { return n.registry }
 func (n *fakeNode) Local() status.Facts       { return n.facts }
+
+func (n *fakeNode) ReadState(f func(*control.State)) { f(n.state) }
 
 func (n *fakeNode) Nodes() []control.Node { return n.registry.Nodes }
 
