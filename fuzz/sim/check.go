@@ -148,6 +148,8 @@ type stored struct {
 
 	confirmed bool
 	flushed   bool // it was confirmed as flushed
+	// wasFlushed takes the place of flushed when its owner loses the ring.
+	wasFlushed bool
 	// copyEvidence is the strongest that the target of a move has confirmed.
 	copyEvidence wire.Evidence
 	moveLost     bool // a data loss took the start or the end of its move, so it may be moved again

@@ -34,6 +34,8 @@ type lossLedger struct {
 	events []lossEvent
 	// lostCopies are the messages of other queues whose copies were lost here.
 	lostCopies map[*stored]bool
+	// beforeRingLoss has the entries with messages that an owner had when it lost its ring.
+	beforeRingLoss map[wal.Mark]bool
 	// unreported is a confirmed message that an owner has lost, until an event covers it.
 	unreported *message
 }
@@ -48,6 +50,7 @@ func newLossLedger() lossLedger {
 	return lossLedger{
 		written: map[wal.Mark]bool{}, harmed: map[raftstore.NodeID]bool{}, withoutRing: map[raftstore.NodeID]bool{},
 		voters: map[raftstore.NodeID][][]raftstore.NodeID{}, lostCopies: map[*stored]bool{},
+		beforeRingLoss: map[wal.Mark]bool{},
 	}
 }
 
@@ -55,8 +58,9 @@ func newLossLedger() lossLedger {
 // the proposer died before it learned of the entry.
 func (l *ledger) isWritten(i raftstore.Index) bool {
 	e := l.entries[i]
-	written, known := l.written[wal.Mark{Term: e.term, Index: i}]
-	return written || !known && e.items > 0
+	mark := wal.Mark{Term: e.term, Index: i}
+	written, known := l.written[mark]
+	return written || l.beforeRingLoss[mark] || (!known && e.items > 0)
 }
 
 // abandoned reports whether an entry is not in the history, because a data-loss event has replaced it. A replica that
@@ -292,7 +296,7 @@ func (k *checker) givenUp(r *replica, err error) {
 func (k *checker) ownerLost(l *ledger, end raftstore.Index) {
 	for _, offset := range sortedKeys(l.stored) {
 		s := l.stored[offset]
-		if s.entry.Index > end && s.confirmed && l.written[s.entry] {
+		if s.entry.Index > end && (s.wasFlushed || (s.confirmed && l.written[s.entry])) {
 			l.unreported = s.m
 		}
 	}

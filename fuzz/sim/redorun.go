@@ -148,8 +148,8 @@ func (k *checker) mayLoseRing(n *node) bool {
 	return true
 }
 
-// ringLost notes that a node's replicas may lack what they have confirmed as flushed. The messages of an owner count as
-// written from then on, so a data-loss event must cover each that is lost.
+// ringLost notes that a node's replicas may lack what they have confirmed as flushed. An owner may lose any message from
+// then on. A data-loss event must cover those that were confirmed as flushed.
 func (k *checker) ringLost(n *node) {
 	for _, g := range sortedKeys(n.logs) {
 		l := k.ledger(g)
@@ -158,9 +158,10 @@ func (k *checker) ringLost(n *node) {
 			continue
 		}
 		for _, s := range l.stored {
+			s.wasFlushed = s.wasFlushed || s.flushed
 			s.flushed = false
 			s.settleFlushed = false
-			l.written[s.entry] = true
+			l.beforeRingLoss[s.entry] = true
 		}
 	}
 }
