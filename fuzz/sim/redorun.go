@@ -148,8 +148,8 @@ func (k *checker) mayLoseRing(n *node) bool {
 	return true
 }
 
-// ringLost notes that a node's replicas may lack what they have confirmed as flushed. An owner may lose any message from
-// then on. A data-loss event must cover those that were confirmed as flushed.
+// ringLost notes that a node's replicas may lack what they have confirmed as flushed. An owner may lose any message
+// from then on. A data-loss event must cover those that were confirmed as flushed.
 func (k *checker) ringLost(n *node) {
 	for _, g := range sortedKeys(n.logs) {
 		l := k.ledger(g)

@@ -2,7 +2,12 @@ package peer
 
 import (
 	"context"
+	"encoding/hex"
+	"errors"
+	"slices"
 	"time"
+
+	"github.com/quic-go/quic-go"
 
 	"weida/broker/endpoint"
 )
@@ -28,4 +33,22 @@ func (l *Links) whyFenced(c *endpoint.Conn) Why {
 		return NotMember
 	}
 	return Recovered
+}
+
+// refusalText returns what this node sends with the code of a refusal. OtherDisk stops the refused process, so it names
+// the disk that says so.
+func (l *Links) refusalText(why Why) string {
+	if why != OtherDisk {
+		return ""
+	}
+	return hex.EncodeToString(l.o.Disk[:])
+}
+
+// isFromFencedDisk reports whether err is a refusal by a data directory that a recovery has excluded. Such a directory
+// knows the recovered nodes by their former disks.
+func (l *Links) isFromFencedDisk(err error) bool {
+	e, ok := errors.AsType[*quic.ApplicationError](err)
+	return ok && e.Remote && slices.ContainsFunc(l.o.FencedDisks, func(disk [16]byte) bool {
+		return e.ErrorMessage == hex.EncodeToString(disk[:])
+	})
 }

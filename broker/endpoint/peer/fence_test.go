@@ -1,6 +1,7 @@
 package peer
 
 import (
+	"slices"
 	"testing"
 
 	"weida/broker/endpoint"
@@ -32,4 +33,41 @@ func TestFencedKey(t *testing.T) {
 			}
 		}
 	}
+}
+
+// A recovery from copies gives every node a new disk. An old directory that returns knows only the former ones.
+func TestFencedDiskDisplacesNobody(t *testing.T) {
+	t.Parallel()
+	r := &rig{t: t, dir: t.TempDir()}
+	a, b := r.identity("a"), r.identity("b")
+	if dialsFirst(a.Fingerprint(), b.Fingerprint()) {
+		a, b = b, a
+	}
+	returning := r.listen(a, Options{
+		Cluster: testCluster, Node: 1, Fingerprint: a.Fingerprint(), Disk: [16]byte{1}, Incarnation: 1,
+	}, virtual.AnyPort(t))
+	recovered := r.listen(b, Options{
+		Cluster: testCluster, Node: 2, Fingerprint: b.Fingerprint(), Disk: [16]byte{3}, Incarnation: 1,
+		FencedDisks: [][16]byte{{1}, {2}},
+	}, virtual.AnyPort(t))
+	former := Node{ID: 2, Fingerprint: b.Fingerprint(), Disk: [16]byte{2}} // without an address, so it is not dialled
+	returning.set(former)
+	recovered.set(returning.as())
+	if e := returning.got.refusal(t, OtherDisk); e.Remote {
+		t.Errorf("the old directory got %v", e)
+	}
+	if e := recovered.got.refusal(t, Recovered); e.Remote {
+		t.Errorf("the recovered node got %v", e)
+	}
+	former.Addresses = recovered.as().Addresses
+	returning.set(former)
+	if e := returning.got.refusal(t, Recovered); !e.Remote {
+		t.Errorf("the old directory got %v", e)
+	}
+	recovered.got.until(t, "its events", func() bool {
+		if slices.ContainsFunc(recovered.got.events, func(e Event) bool { return e.Kind == Displaced }) {
+			t.Error("the recovered node takes itself for a copy")
+		}
+		return true
+	})
 }

@@ -260,7 +260,9 @@ func (k *link) reject(c *endpoint.Conn, err error) *RefusedError {
 	if !errors.As(err, &refused) {
 		refused = &RefusedError{Peer: k.key, Node: k.id, Addr: c.RemoteAddr().String(), Why: Silent, Err: err}
 		var format *formatError
-		if why, remote := remoteReason(err); remote {
+		if k.links.isFromFencedDisk(err) {
+			refused.Why = Recovered
+		} else if why, remote := remoteReason(err); remote {
 			refused.Why, refused.Remote = why, true
 		} else if (&endpoint.UnreachableError{Err: err}).TurnedAway() { // refused during the TLS handshake
 			refused.Why, refused.Remote = NotMember, true
@@ -268,7 +270,7 @@ func (k *link) reject(c *endpoint.Conn, err error) *RefusedError {
 			refused.Why = Malformed
 		}
 	}
-	refuse(c, refused.Why)
+	c.Refuse(uint64(refused.Why), k.links.refusalText(refused.Why))
 	return refused
 }
 
