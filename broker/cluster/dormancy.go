@@ -63,7 +63,7 @@ func (m *Manager) WentOnWithout(node uint64) bool {
 }
 
 // Dormant returns the summary of this node's replica of a queue, or nil if that is not dormant.
-func (m *Manager) Dormant(uid uint64) *dormant.Summary { return m.startup.summary(uid) }
+func (m *Manager) Dormant(uid uint64) *dormant.Summary { return m.DormantSet.Get(uid) }
 
 // ReplicaOf returns this node's open replica of a queue, or else the summary of its dormant one. Both may be nil.
 func (m *Manager) ReplicaOf(k *control.Queue) (*engine.Queue, *dormant.Summary) {
@@ -75,7 +75,7 @@ func (m *Manager) ReplicaOf(k *control.Queue) (*engine.Queue, *dormant.Summary) 
 }
 
 // AllDormant returns the summaries of all dormant replicas, in no order.
-func (m *Manager) AllDormant() []*dormant.Summary { return m.startup.summaries() }
+func (m *Manager) AllDormant() []*dormant.Summary { return m.DormantSet.All() }
 
 // Wake opens a dormant replica, and waits until it knows a leader or ctx ends.
 func (m *Manager) Wake(ctx context.Context, uid uint64) {

@@ -110,6 +110,7 @@ type Manager struct {
 	Revocations *Revocations  // the node runs it
 	Clocks      *clocks.Set   // the node records the readings
 	Summaries   *dormant.File // the node adds to it after OpenQueues
+	DormantSet  *dormant.Set  // only the Manager changes it
 
 	c          Config
 	self       *self
@@ -181,6 +182,7 @@ func New(c Config) (_ *Manager, err error) {
 	}
 	m.Summaries = &dormant.File{Dir: c.Dir}
 	m.startup = newStartup(m.Replicas, m.queueOpened)
+	m.DormantSet = &m.startup.dormant
 	if err = claimDirectory(c.Dir, c.Store, m.ID()); err == nil {
 		err = errors.Join(m.Replicas.load(), m.versions.load(), m.members.load(c.Dir))
 	}

@@ -29,7 +29,7 @@ type startup struct {
 
 	mu      sync.Mutex
 	closed  map[uint64]*closedReplica // guarded by mu; has the uids that startup is not done with
-	dormant int                       // guarded by mu; how many of them are dormant
+	dormant dormant.Set               // those of them that are dormant; it changes under mu
 	running bool                      // guarded by mu; allow was called, and stop was not
 }
 
@@ -44,9 +44,8 @@ const (
 
 // closedReplica is a replica that startup has not opened yet.
 type closedReplica struct {
-	summary *dormant.Summary // nil unless it is dormant
-	asked   [askerKinds]bool // such a request waits for a slot
-	begun   bool
+	asked [askerKinds]bool // such a request waits for a slot
+	begun bool
 }
 
 func newStartup(r *Replicas, opened func(uid uint64)) *startup {
@@ -125,8 +124,7 @@ func (s *startup) makeDormant(uid uint64, summary *dormant.Summary) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if c := s.closed[uid]; c != nil && *c == (closedReplica{}) {
-		c.summary = summary
-		s.dormant++
+		s.dormant.Add(summary)
 		s.left.Done()
 	}
 }
@@ -164,17 +162,7 @@ func (s *startup) postponed(uid uint64, wanted bool) bool {
 func (s *startup) counts() (dormant, unopened int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.dormant, len(s.closed) - s.dormant
-}
-
-// summary returns the summary of a dormant replica, or nil.
-func (s *startup) summary(uid uint64) *dormant.Summary {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if c := s.closed[uid]; c != nil {
-		return c.summary
-	}
-	return nil
+	return s.dormant.Len(), len(s.closed) - s.dormant.Len()
 }
 
 // untouched reports whether a replica is dormant, and nobody has begun to open it.
@@ -182,20 +170,7 @@ func (s *startup) untouched(uid uint64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	c := s.closed[uid]
-	return c != nil && c.summary != nil && !c.begun
-}
-
-// summaries returns those of all dormant replicas, in no order.
-func (s *startup) summaries() []*dormant.Summary {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	list := make([]*dormant.Summary, 0, s.dormant)
-	for _, c := range s.closed {
-		if c.summary != nil {
-			list = append(list, c.summary)
-		}
-	}
-	return list
+	return c != nil && !c.begun && s.dormant.Get(uid) != nil
 }
 
 // open opens a queue, unless that has begun already.
@@ -237,11 +212,8 @@ func (s *startup) begin(uid uint64) bool {
 func (s *startup) end(uid uint64) (wasDormant bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if wasDormant = s.closed[uid].summary != nil; wasDormant {
-		s.dormant--
-	}
 	delete(s.closed, uid)
-	return wasDormant
+	return s.dormant.Remove(uid)
 }
 
 // opensAtStart reports whether this node has a replica of a queue that needs no decision of the reconciler.
