@@ -165,7 +165,7 @@ func queueLimits() []LimitRow {
 		},
 		{
 			"exclusive, auto-delete and expiring queues of a cluster",
-			fmt.Sprintf("%d%% of the places that the other queues leave", 100*control.TemporaryQueuesMax/control.QueuesMax),
+			fmt.Sprintf("%d%% of the places that the other queues leave", control.TemporaryQueuesPercent),
 			code(wire.RegistryFull),
 		},
 		{"queues; connectors", fmt.Sprintf("%d; %d", control.QueuesMax, control.ConnectorsMax), code(wire.RegistryFull)},

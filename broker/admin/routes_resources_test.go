@@ -196,7 +196,7 @@ func TestInvalid(t *testing.T) {
 // The registry at its bound refuses one more, and says so.
 func TestRegistryFull(t *testing.T) {
 	r := newRig(t, Options{})
-	for i := range control.QueuesMax {
+	for i := range control.LimitsAt(r.Registry().ClusterVersion).Queues {
 		r.apply(control.Command{Mutation: &control.Mutation{
 			Verb: control.Create, Kind: control.KindQueue, Name: fmt.Sprint("q", i), Queue: new(control.QueueSpec), At: 1,
 		}})

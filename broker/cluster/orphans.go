@@ -41,7 +41,7 @@ func (o orphans) run(ctx context.Context) {
 	for {
 		changed, due := o.registry.Changed(), false
 		o.registry.Read(func(s *control.State) {
-			list, held := s.Changes(seen, control.QueuesMax)
+			list, held := s.Changes(seen, control.HistoryMax)
 			due = !held || slices.ContainsFunc(list, func(c control.Change) bool { return c.Event == control.Deleted })
 			seen = s.Version()
 		})

@@ -95,7 +95,7 @@ func (s *State) mutateExchange(m *Mutation) Result {
 	if err := cmp.Or(s.admitToQuotas(m), s.admitDelayed(m)); err != nil {
 		return Result{Err: err}
 	}
-	res := s.exchanges.mutate(m, &s.clients, &s.history)
+	res := s.exchanges.mutate(m, s.limits().Exchanges, &s.clients, &s.history)
 	if res.Removed {
 		s.deleteDelayQueue(m, &res)
 	}
@@ -126,10 +126,12 @@ func (s *State) admit(m *Mutation, o object) *Error {
 	if m.Queue != nil && m.Queue.Delays {
 		return m.admit(o.meta, 0, QueuesMax)
 	}
-	if err := m.admit(o.meta, s.queues.countedQueues(), QueuesMax); err != nil || o.meta != nil {
-		return err
+	limit := s.limits().Queues
+	err := m.admit(o.meta, s.queues.countedQueues(limit), limit)
+	if err == nil && o.meta == nil {
+		err = cmp.Or(s.admitToQuotas(m), s.queues.admitTemporary(m, s.ClusterVersion()))
 	}
-	return cmp.Or(s.admitToQuotas(m), s.queues.admitTemporary(m, s.ClusterVersion()))
+	return noteHigherLimit(err, limit, QueuesMax)
 }
 
 // admit checks a mutation against the current resource, and returns why it is refused or nil. old is nil if there is
@@ -342,7 +344,7 @@ func (s *State) remove(c *Remove, rules int) Result {
 	if rules >= 2 && o.queue != nil && len(o.status.Placement) > 0 && !o.status.Destroying {
 		return refuse(Conflict, "its data is not yet marked for destruction, so the record stays")
 	}
-	if waiting := s.placements.retired.count; waiting+len(rows) > RetiredMax {
+	if waiting := s.placements.retired.count; waiting+len(rows) > s.limits().Retired {
 		return refuse(TooMany, "%d replicas wait for nodes that are away: bring them back, or remove them", waiting)
 	}
 	s.placements.retire(c.Kind, c.UID, rows, &s.nodes)

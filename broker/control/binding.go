@@ -12,8 +12,6 @@ import (
 
 // Bounds of bindings (docs/reference/limits.md).
 const (
-	BindingsMax = 250_000 // in a cluster
-
 	bindCountMax = 1_000     // bindings in one Bind
 	bindBytesMax = 192 << 10 // of their names and keys, so that the command fits a log entry
 	creatorsMax  = 16        // that one binding records
@@ -149,7 +147,7 @@ func (b *Binding) target() routing.End {
 }
 
 // bind applies a valid Bind that the cluster version allows.
-func (t *exchangeTable) bind(c *Bind, queues queueTable, clients *ClientTable, h *history) Result {
+func (t *exchangeTable) bind(c *Bind, limit int, queues queueTable, clients *ClientTable, h *history) Result {
 	e := t.byName[c.Exchange]
 	if e == nil {
 		return Result{Err: notFound(KindExchange, c.Exchange)}
@@ -164,7 +162,7 @@ func (t *exchangeTable) bind(c *Bind, queues queueTable, clients *ClientTable, h
 			res.Bindings += t.removeBinding(e, &c.Bindings[i])
 		}
 	} else {
-		res.Bindings, res.Err = t.addBindings(e, c, queues, clients)
+		res.Bindings, res.Err = t.addBindings(e, c, limit, queues, clients)
 	}
 	if res.Changed = res.Bindings > 0; res.Changed {
 		t.bindingsChanged(e, h)
@@ -181,7 +179,7 @@ func notFound(k Kind, name string) *Error {
 }
 
 // addBindings adds all bindings or none, and returns how many it has added or given another creator.
-func (t *exchangeTable) addBindings(e *Exchange, c *Bind, queues queueTable, clients *ClientTable,
+func (t *exchangeTable) addBindings(e *Exchange, c *Bind, limit int, queues queueTable, clients *ClientTable,
 ) (changed int, err *Error) {
 	list := c.Bindings
 	type identity struct {
@@ -200,9 +198,10 @@ func (t *exchangeTable) addBindings(e *Exchange, c *Bind, queues queueTable, cli
 	if err := e.checkKeys(list); err != nil {
 		return 0, err
 	}
-	if len(fresh) > 0 && t.routes.Len()+len(fresh) > BindingsMax {
-		return 0, &Error{Reason: TooMany, Kind: KindExchange, Name: e.Metadata.Name, Message: fmt.Sprintf("the cluster "+
-			"would have more than its limit of %d bindings; remove some first", BindingsMax)}
+	if len(fresh) > 0 && t.routes.Len()+len(fresh) > limit {
+		err = &Error{Reason: TooMany, Kind: KindExchange, Name: e.Metadata.Name, Message: fmt.Sprintf("the cluster "+
+			"would have more than its limit of %d bindings; remove some first", limit)}
+		return 0, noteHigherLimit(err, limit, BindingsMax)
 	}
 	for i := range list {
 		b := routing.Binding{Source: e.end(), Target: targets[i], Key: list[i].Key, Filter: list[i].filter()}

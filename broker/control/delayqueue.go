@@ -85,10 +85,10 @@ func (s *State) deleteDelayQueue(m *Mutation, res *Result) {
 	}
 }
 
-// countedQueues returns the number of the queues that count toward QueuesMax. Below that limit it may be too high.
-func (t queueTable) countedQueues() int {
+// countedQueues returns the number of the queues that count toward a limit. Below it, the number may be too high.
+func (t queueTable) countedQueues(limit int) int {
 	n := len(t)
-	if n < QueuesMax {
+	if n < limit {
 		return n
 	}
 	for _, q := range t {

@@ -8,9 +8,6 @@ import (
 	"weida/internal/varint"
 )
 
-// ExchangesMax limits the exchanges of a cluster.
-const ExchangesMax = 10_000
-
 // declaredArgumentsMax limits the field DeclaredArguments of a spec, in bytes.
 const declaredArgumentsMax = 4096
 
@@ -177,14 +174,14 @@ func ValidateExchange(name string, s ExchangeSpec) *Error {
 }
 
 // mutate applies a valid mutation that the cluster version allows.
-func (t *exchangeTable) mutate(m *Mutation, clients *ClientTable, h *history) Result {
+func (t *exchangeTable) mutate(m *Mutation, limit int, clients *ClientTable, h *history) Result {
 	e := t.byName[m.Name]
 	var meta *Metadata
 	var res Result
 	if e != nil {
 		meta, res.Exchange = &e.Metadata, new(*e)
 	}
-	res.Err = m.admit(meta, len(t.byName), ExchangesMax)
+	res.Err = noteHigherLimit(m.admit(meta, len(t.byName), limit), limit, ExchangesMax)
 	switch {
 	case res.Err != nil:
 	case m.Verb == Delete:

@@ -9,6 +9,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"weida/broker/control/feature"
 	"weida/broker/wire/routing"
 	"weida/fuzz/testbed/tier"
 	"weida/raftstore"
@@ -362,11 +363,13 @@ func withBindings(t testing.TB, count int) *State {
 
 func TestLimitOfBindings(t *testing.T) {
 	tier.Volume(t)
-	s, a, b := withBindings(t, BindingsMax-1), Binding{Queue: "q", Key: "a"}, Binding{Queue: "q", Key: "b"}
+	s, a, b := withBindings(t, 250_000-1), Binding{Queue: "q", Key: "a"}, Binding{Queue: "q", Key: "b"}
 	if res := applyEncoded(s, bindAs("", "x", a, b)); res.Err == nil || res.Err.Reason != TooMany {
 		t.Errorf("beyond the limit: %v", res.Err)
 	}
 	mustApply(t, s, bindAs("", "x", a, a), bindAs("", "x", a))
+	wantLimit(t, applyEncoded(s, bindAs("", "x", b)).Err, "250000 bindings", "rises to 1000000")
+	mustApply(t, s, Command{Raise: &Raise{To: feature.ManyQueues}}, bindAs("", "x", b))
 }
 
 // BenchmarkBindings measures what holds the registry's lock, with 100,000 bindings.

@@ -144,13 +144,13 @@ func (d *decoder) lifetime() Lifetime {
 	return Lifetime{d.Bool(), Duration(d.Uint()), Exclusive{d.text(), d.Uint(), d.Uint()}}
 }
 
-// TemporaryQueuesMax is the most queues with a lifetime that a cluster without other queues takes. In any cluster, they
-// get this share of the places that the other queues leave.
-const TemporaryQueuesMax = QueuesMax * 9 / 10
+// TemporaryQueuesPercent is the share that queues with a lifetime get of the places that the other queues leave.
+const TemporaryQueuesPercent = 90
 
 // admitTemporary refuses a new queue with a lifetime if it would take one of the last places.
 func (t queueTable) admitTemporary(m *Mutation, clusterVersion uint32) *Error {
-	if m.Queue == nil || m.Queue.Lifetime == (Lifetime{}) || len(t) < TemporaryQueuesMax ||
+	limit := LimitsAt(clusterVersion).Queues
+	if m.Queue == nil || m.Queue.Lifetime == (Lifetime{}) || 100*len(t) < limit*TemporaryQueuesPercent ||
 		clusterVersion < feature.TemporaryQueuesLimit {
 		return nil
 	}
@@ -160,7 +160,7 @@ func (t queueTable) admitTemporary(m *Mutation, clusterVersion uint32) *Error {
 			temporary++
 		}
 	}
-	if places := QueuesMax - (len(t) - temporary); temporary*QueuesMax < places*TemporaryQueuesMax {
+	if places := limit - (len(t) - temporary); 100*temporary < places*TemporaryQueuesPercent {
 		return nil
 	}
 	return &Error{Reason: TooMany, Kind: m.Kind, Name: m.Name, Message: fmt.Sprintf("the cluster has %d temporary "+

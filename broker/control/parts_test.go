@@ -83,12 +83,12 @@ func TestExchangePart(t *testing.T) {
 	queues := queueTable{"q": {Metadata: Metadata{Name: "q", UID: 7}}}
 	m := exchangeChange(Apply, "x", ExchangeFanout).Mutation
 	m.Exchange.AutoDelete = true
-	table.mutate(m, clients, h)
+	table.mutate(m, ExchangesMax, clients, h)
 	both := bindAs("", "x", Binding{Queue: "q"}, Binding{Queue: "missing"})
-	if res := table.bind(both.Bind, queues, clients, h); res.Err == nil {
+	if res := table.bind(both.Bind, BindingsMax, queues, clients, h); res.Err == nil {
 		t.Error("a missing queue is bound")
 	}
-	if res := table.bind(bindAs("", "x", Binding{Queue: "q"}).Bind, queues, clients, h); res.Bindings != 1 {
+	if res := table.bind(bindAs("", "x", Binding{Queue: "q"}).Bind, BindingsMax, queues, clients, h); res.Bindings != 1 {
 		t.Errorf("%+v", res)
 	}
 	if table.drop(table.dropBindings(7, h), h); len(table.byName) != 0 || table.routes.Len() != 0 {

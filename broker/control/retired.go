@@ -15,9 +15,6 @@ type Retired struct {
 	Replica Replica
 }
 
-// RetiredMax limits the retired replicas that wait for unreachable nodes.
-const RetiredMax = 100_000
-
 // retire records replicas that their nodes must destroy. It skips those on a disk that the node no longer has.
 func (t *placementTable) retire(k Kind, uid uint64, rows []Replica, nodes *nodeTable) {
 	for _, r := range rows {

@@ -64,7 +64,7 @@ func TestTemporaryQueuesLeavePlaces(t *testing.T) {
 	for create(fmt.Sprint("temporary-", temporary), Lifetime{AutoDelete: true}) == nil {
 		temporary++
 	}
-	if err := create("one more", Lifetime{}); err != nil || temporary != (QueuesMax-lasting)*9/10 {
+	if err := create("one more", Lifetime{}); err != nil || temporary != (s.limits().Queues-lasting)*9/10 {
 		t.Errorf("after %d temporary queues, a lasting one gets %v", temporary, err)
 	}
 }

@@ -11,12 +11,6 @@ import (
 	"weida/internal/varint"
 )
 
-// Bounds of the registry. Resources that are being deleted count until their record is gone.
-const (
-	QueuesMax     = 10_000
-	ConnectorsMax = 1_000
-)
-
 // State is the registry. It depends only on the entries of the control log. The zero value is empty. It is not safe
 // for concurrent use.
 //
@@ -197,9 +191,9 @@ func (s *State) apply(c Command) Result {
 			return Result{Err: err}
 		}
 		bind, replaced := s.withReplacedBindings(c.Bind)
-		res := s.exchanges.bind(bind, s.queues, &s.clients, h)
+		res := s.exchanges.bind(bind, s.limits().Bindings, s.queues, &s.clients, h)
 		if res.Changed && replaced != nil {
-			res.Exchange = s.exchanges.bind(replaced, s.queues, &s.clients, h).Exchange
+			res.Exchange = s.exchanges.bind(replaced, s.limits().Bindings, s.queues, &s.clients, h).Exchange
 		}
 		if res.Changed && !c.Bind.Remove {
 			s.reviewDefaultRoutes(s.queues.behind(c.Bind.Bindings), &res)

@@ -401,7 +401,7 @@ func TestBounds(t *testing.T) {
 		}
 		return do(m)
 	}
-	for k, most := range map[Kind]int{KindQueue: QueuesMax, KindConnector: ConnectorsMax} {
+	for k, most := range map[Kind]int{KindQueue: s.limits().Queues, KindConnector: ConnectorsMax} {
 		var uid uint64
 		for i := range most {
 			if res := add(k, fmt.Sprint("r", i)); res.Err != nil {

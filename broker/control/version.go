@@ -135,7 +135,11 @@ func (s *State) raise(c *Raise) Result {
 		s.placements.policy.RepairAfter = repairAfterDefault
 	}
 	converts := !s.computesPolicies() && c.To >= feature.ComputedPolicies
+	limits := s.limits()
 	s.clusterVersion = c.To
+	if s.limits() != limits {
+		s.raiseHostQuotas(limits)
+	}
 	s.allowBindsByPublish()
 	res := Result{Changed: true}
 	if converts {

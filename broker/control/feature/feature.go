@@ -138,6 +138,8 @@ const (
 	HandOver = 12
 	// LeasedAgain lets a queue recognize the repeated settle of a poll that has got a message again after a close.
 	LeasedAgain = 12
+	// ManyQueues raises the limits on the queues, exchanges and bindings of a cluster.
+	ManyQueues = 12
 )
 
 // Revocations lets the registry record the secrets that were revoked.

@@ -117,13 +117,16 @@ func (s *Store) limitQueues(prefix string, queues uint64) error {
 	spec := q.Spec
 	spec.Match = matchOf(prefix)
 	spec.Queues = queues
-	if spec.Exchanges == 0 { // it would be as high as Queues
-		spec.Exchanges = control.ExchangesMax
+	// The cluster's limit of exchanges stands for none. An export or a backup can have that of an earlier version.
+	unlimited := uint64(control.LimitsAt(s.reg.ClusterVersion).Exchanges)
+	earlier := uint64(control.LimitsAt(control.FirstClusterVersion).Exchanges)
+	if spec.Exchanges == 0 || spec.Exchanges == earlier { // 0 would be as high as Queues
+		spec.Exchanges = unlimited
 	}
 	switch {
 	case spec == q.Spec || (queues == 0 && q.Spec.Queues == 0):
 		return nil
-	case spec == control.QuotaSpec{Match: spec.Match, Exchanges: control.ExchangesMax} && s.current != nil:
+	case spec == control.QuotaSpec{Match: spec.Match, Exchanges: unlimited} && s.current != nil:
 		o := adminclient.ChangeOptions{Expected: &q.Metadata.ResourceVersion}
 		return s.remove(control.KindQuota, q.Metadata.Name, adminclient.DeleteOptions{ChangeOptions: o})
 	}

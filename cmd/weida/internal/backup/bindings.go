@@ -123,9 +123,9 @@ func (p *restorePlanner) checkBindings(steps []*restoreStep) error {
 		}
 		total += len(s.bindings)
 	}
-	if total > control.BindingsMax {
+	if limit := control.LimitsAt(p.version).Bindings; total > limit {
 		return fmt.Errorf("the cluster would have %d bindings, and its limit is %d; remove some, or pass --skip-exchanges",
-			total, control.BindingsMax)
+			total, limit)
 	}
 	return nil
 }
