@@ -25,6 +25,13 @@ func (o *Node) Live(uid uint64) (status.Live, bool) {
 	if raft.Role != raftstore.Owner && raft.Role != raftstore.LeaderRole {
 		return status.Live{}, false // only the leader reports these numbers
 	}
+	live := o.liveOf(q, &raft)
+	o.addNotices(&live, q)
+	return live, true
+}
+
+// liveOf returns the state of an open replica, without its notices.
+func (o *Node) liveOf(q *engine.Queue, raft *raftstore.Status) status.Live {
 	live := status.Live{
 		Leader: o.c.Name, Term: uint64(raft.Marks.Term), DiskBytes: uint64(raft.Store.PhysicalBytes),
 		Consumers: q.Stats().Consumers, OldestAgeSeconds: q.OldestAge().Seconds(),
@@ -35,7 +42,7 @@ func (o *Node) Live(uid uint64) (status.Live, bool) {
 		keys := s.Keys(now)
 		live.Keys, live.Repeats, live.KeyWindowSeconds = keys.Remembered, keys.Repeats, float64(keys.Window)/1000
 		k := s.Counts()
-		live.StalledSeconds = o.activity.Stalled(uid, activityCounts(k)).Seconds()
+		live.StalledSeconds = o.activity.Stalled(uint64(q.ID()), activityCounts(k)).Seconds()
 		live.In, live.Ready, live.Unsettled = k.In, k.Ready, k.Unsettled
 		live.Accepted, live.Rejected, live.Purged = k.Accepted, k.Rejected, k.Purged
 		live.Released, live.Bytes = k.Released, k.Bytes-queue.MessageCost*k.Present()
@@ -50,8 +57,7 @@ func (o *Node) Live(uid uint64) (status.Live, bool) {
 		live.Trouble = raft.ReadOnly.Error()
 	}
 	live.DeadLetterTrouble, live.History = q.MoveTrouble(), o.historyOf(q)
-	o.addNotices(&live, q)
-	return live, true
+	return live
 }
 
 // allGroups is no group's id. It selects every group.

@@ -170,6 +170,9 @@ func (o *Node) summarize(q *engine.Queue, key summaryKey) *dormant.Summary {
 	if s.Leads() && s.Group.Live.Notices != nil {
 		return nil
 	}
+	if !s.Leads() {
+		s.Counts = new(o.liveOf(q, new(q.Group().Status())))
+	}
 	s.Tail = o.c.Store.Tail(q.ID(), key.written) // last, so that it vouches for the rest
 	if s.Tail == nil {
 		return nil

@@ -1,6 +1,7 @@
 package dormant
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -24,10 +25,15 @@ type Summary struct {
 	At    int64        `json:"at"` // when it was made, in milliseconds since 1970
 	Group status.Group `json:"group"`
 	Size  quota.Size   `json:"size"`
+	// Counts takes the place of Group.Live in the summary of a follower.
+	Counts *status.Live `json:"counts,omitempty"`
 }
 
 // Leads reports whether the replica was its queue's leader or owner.
 func (s *Summary) Leads() bool { return s.Group.Live != nil }
+
+// Live returns the counts of the queue. It is nil if release 0.7.0 has made the summary for a follower.
+func (s *Summary) Live() *status.Live { return cmp.Or(s.Group.Live, s.Counts) }
 
 // ClusterDigest covers the facts about the cluster after whose change a queue's leader may have work.
 func ClusterDigest(reg *status.Registry) uint64 {
