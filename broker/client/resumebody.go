@@ -11,7 +11,8 @@ import (
 )
 
 // A large body has a stream of its own, which ends with the consumer's stream. The delivery stays open if the consumer
-// resumes, so the rest of the body is then read by a peek.
+// resumes, so the rest of the body is then read by a peek. A peek also finds a message whose delivery has failed, or
+// was undone by a power cut. The application therefore gets the rest only after the consumer has resumed with it.
 
 // errMessageGone means that a peek did not find the message whose body it was to continue.
 var errMessageGone = errors.New("client: the message has left the queue")
@@ -27,21 +28,38 @@ func (k *Consumer) continueBody(d *Delivery, n int64, cause error) *largeBody {
 	began := time.Now()
 	for round := 0; k.holds(d) && time.Since(began) < k.o.Patience; round++ {
 		body, err := k.peekBody(ctx, d, n)
-		if err == nil {
+		if err == nil && k.awaitResumed(ctx, d) {
 			return body
 		}
-		if errors.Is(err, errMessageGone) || isDamaged(err) || hasCode(err, wire.NotAllowed, wire.UnknownQueue) ||
+		if err == nil || errors.Is(err, errMessageGone) || isDamaged(err) || hasCode(err, wire.NotAllowed, wire.UnknownQueue) ||
 			!wait.Sleep(ctx, backoff(round, k.c.o.Jitter())) {
 			break
 		}
 	}
+	cancel()
 	return nil
+}
+
+// awaitResumed waits until the consumer has a stream on a live connection, and reports whether d is open there. It is
+// called after the peek, so that a restart of the node before the peek has ended the old connection.
+func (k *Consumer) awaitResumed(ctx context.Context, d *Delivery) bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	err := waitFor(ctx, k.changed, &k.err, func() bool {
+		a := k.stream
+		return a != nil && a.origin.ctx.Err() == nil
+	})
+	return err == nil && k.holdsLocked(d)
 }
 
 // holds reports whether d may still be open.
 func (k *Consumer) holds(d *Delivery) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
+	return k.holdsLocked(d)
+}
+
+func (k *Consumer) holdsLocked(d *Delivery) bool {
 	_, held := k.held[d.id()]
 	return held && d.epoch == k.epoch
 }
