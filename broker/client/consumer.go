@@ -95,11 +95,10 @@ type Consumer struct {
 	// mayRevert is set while a power cut could bring back an earlier subscription with the same token. The queue has
 	// one replica, the subscription may have begun anew, and no answer to a settle has shown that this is flushed.
 	mayRevert bool
-	// epoch rises when the consumer loses its open deliveries. held, settling and extending are of the current epoch.
+	// epoch rises when the consumer may have lost deliveries. A delivery of an earlier epoch is lost, unless it is held.
 	epoch uint64
-	// held has the deliveries that the application took and that are neither settled nor timed out. Each has the
-	// function to call at its timeout, or nil.
-	held        map[settle]func()
+	// held has the deliveries that the application took and that are neither settled, timed out nor lost.
+	held        map[settle]heldDelivery
 	settling    []pendingSettle // unanswered, in order
 	extending   []*extension    // unanswered, in order
 	stale       []Stale
@@ -120,6 +119,21 @@ type Stale struct {
 
 // settle identifies a delivery.
 type settle struct{ offset, attempt uint64 }
+
+// heldDelivery is what a consumer remembers of a delivery that the application holds.
+type heldDelivery struct {
+	term, epoch uint64
+	onTimeout   func() // may be nil
+}
+
+// holdsLocked reports whether d is in held. A later delivery of its message may have the same attempt.
+func (k *Consumer) holdsLocked(d *Delivery) bool {
+	h, held := k.held[d.id()]
+	return held && h.epoch == d.epoch
+}
+
+// lostLocked reports whether the consumer has lost d with a stream.
+func (k *Consumer) lostLocked(d *Delivery) bool { return d.epoch != k.epoch && !k.holdsLocked(d) }
 
 // pendingSettle is a settle without an answer. A consumer that resumes sends it again.
 type pendingSettle struct {
@@ -149,7 +163,8 @@ func (c *Client) openConsumer(ctx context.Context, queue string, o ConsumerOptio
 	}
 	cautious := o.Patience == 0
 	o.defaults()
-	k := &Consumer{c: c, queue: queue, o: o, cautious: cautious, credit: uint64(o.Credit), held: make(map[settle]func())}
+	k := &Consumer{c: c, queue: queue, o: o, cautious: cautious, credit: uint64(o.Credit)}
+	k.held = make(map[settle]heldDelivery)
 	k.gate = memory.GateOf[*Delivery](ctx)
 	if k.gate != nil {
 		k.own = k.gate.Open(gated{k})
@@ -279,7 +294,7 @@ func (k *Consumer) takeLocked() *Delivery {
 		k.grantLocked(a, 0)
 	}
 	k.current = d
-	k.held[d.id()] = nil
+	k.held[d.id()] = heldDelivery{term: d.Term, epoch: d.epoch}
 	return d
 }
 
@@ -314,7 +329,7 @@ func (k *Consumer) settle(ctx context.Context, d *Delivery, f wire.Settle) error
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	err := waitFor(ctx, k.changed, &k.err, func() bool {
-		return len(k.settling) < settlingMax || k.closing || k.err != nil || k.epoch != d.epoch
+		return len(k.settling) < settlingMax || k.closing || k.err != nil || k.lostLocked(d)
 	})
 	switch {
 	case err != nil:
@@ -323,7 +338,7 @@ func (k *Consumer) settle(ctx context.Context, d *Delivery, f wire.Settle) error
 		return ErrClosed
 	case k.err != nil:
 		return k.err
-	case k.epoch != d.epoch:
+	case k.lostLocked(d):
 		return streamGone()
 	case d.verb == wire.Withdraw: // the next delivery of the message has the same offset and attempt
 		return &wire.Error{Code: wire.StaleSettle, Detail: "The delivery was withdrawn"}

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"errors"
+	"maps"
 	"slices"
 
 	"weida/broker/wire"
@@ -37,32 +38,67 @@ func interrupted(cause error) bool {
 	return lost || isStopping(cause) || leaderLost(cause)
 }
 
-// mayRepeatLocked reports whether the consumer may go on although the application could get a message twice.
-func (k *Consumer) mayRepeatLocked() bool {
-	return k.o.Subscription != "" || !k.cautious || len(k.held) == 0 && len(k.settling) == 0
-}
+// openSet has the deliveries that a subscription lists as open. It is empty unless the subscription was resumed.
+type openSet map[wire.DeliveryID]bool
 
-// startOverLocked gives up the deliveries that the application has taken. The queue delivers them again.
-func (k *Consumer) startOverLocked(cause error) {
-	k.epoch++
-	k.discardLocked()
-	clear(k.held)
-	for _, s := range k.settling {
-		k.staleLocked(s.id(), &wire.Error{Code: wire.ConnectionLost, Detail: causeOf(cause)})
+func newOpenSet(list []wire.DeliveryID) openSet {
+	open := make(openSet, len(list))
+	for _, id := range list {
+		open[id] = true
 	}
-	k.settling, k.extending = nil, nil
+	return open
 }
 
-// resumeLocked continues on a what the stream last began, which ended with cause. It returns false if the deliveries
+// lacks also compares the term, because a power cut can give an offset to another message.
+func (o openSet) lacks(id settle, term uint64) bool {
+	return !o[wire.DeliveryID{Offset: id.offset, Attempt: id.attempt, Term: term}]
+}
+
+// mayKeepOnlyLocked reports whether the consumer may go on with only the open deliveries. The application could get the
+// messages of the others twice.
+func (k *Consumer) mayKeepOnlyLocked(open openSet) bool {
+	if k.o.Subscription != "" || !k.cautious {
+		return true
+	}
+	for id, h := range k.held {
+		if open.lacks(id, h.term) {
+			return false
+		}
+	}
+	return !slices.ContainsFunc(k.settling, func(s pendingSettle) bool { return open.lacks(s.id(), s.Term) })
+}
+
+// keepOnlyLocked gives up the deliveries that the application has taken, except for the open ones. The queue delivers
+// them again. An open one must stay, because reconcileLocked would withdraw it as unseen.
+func (k *Consumer) keepOnlyLocked(open openSet, cause error) {
+	k.epoch++
+	maps.DeleteFunc(k.held, func(id settle, h heldDelivery) bool { return open.lacks(id, h.term) })
+	if k.current != nil && k.lostLocked(k.current) {
+		k.discardLocked()
+	}
+	lost := func(s pendingSettle) bool { return open.lacks(s.id(), s.Term) }
+	for _, s := range k.settling {
+		if lost(s) {
+			k.staleLocked(s.id(), &wire.Error{Code: wire.ConnectionLost, Detail: causeOf(cause)})
+		}
+	}
+	k.settling = slices.DeleteFunc(k.settling, lost)
+	k.extending = slices.DeleteFunc(k.extending, func(x *extension) bool {
+		return open.lacks(settle{x.frame.Offset, x.frame.Attempt}, x.frame.Term)
+	})
+}
+
+// resumeLocked continues on a what the stream last began, which ended with cause. It returns false if deliveries
 // were lost and the application must learn of that.
 func (k *Consumer) resumeLocked(a, last *consumerStream, cause error) bool {
 	// A queue with one replica delivers before it flushes, so a power cut can take back deliveries.
 	kept := a.subscribed.Resumed && a.received >= last.received
 	if !kept {
-		if !k.mayRepeatLocked() {
+		open := newOpenSet(a.subscribed.Open)
+		if !k.mayKeepOnlyLocked(open) {
 			return false
 		}
-		k.startOverLocked(cause)
+		k.keepOnlyLocked(open, cause)
 	}
 	if !kept || a.received == 0 { // without a delivery, a missed start looks like a resume
 		k.mayRevert = a.answer.Offer.Replicas <= 1

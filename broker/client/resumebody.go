@@ -59,11 +59,6 @@ func (k *Consumer) holds(d *Delivery) bool {
 	return k.holdsLocked(d)
 }
 
-func (k *Consumer) holdsLocked(d *Delivery) bool {
-	_, held := k.held[d.id()]
-	return held && d.epoch == k.epoch
-}
-
 // peekBody opens the body of d's message and skips n bytes of it. The body can be read until ctx ends.
 func (k *Consumer) peekBody(ctx context.Context, d *Delivery, n int64) (*largeBody, error) {
 	type result struct {

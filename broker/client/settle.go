@@ -94,7 +94,7 @@ func (k *Consumer) extend(ctx context.Context, d *Delivery, ms uint64) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	x := &extension{frame: wire.Extend{Offset: d.Offset, Attempt: d.Attempt, Term: d.Term, Timeout: ms}}
-	ended := func() bool { return k.epoch != d.epoch || k.closing || k.err != nil }
+	ended := func() bool { return k.lostLocked(d) || k.closing || k.err != nil }
 	err := waitFor(ctx, k.changed, new(error), func() bool { return len(k.extending) < settlingMax || ended() })
 	if err == nil && !ended() {
 		d.extended = time.Now().Add(duration(ms))
@@ -189,7 +189,7 @@ func (k *Consumer) timedOut(f *wire.TimedOut) {
 
 // timeOutLocked ends a delivery that the application holds, if it is one.
 func (k *Consumer) timeOutLocked(id settle) {
-	if f := k.held[id]; f != nil {
+	if f := k.held[id].onTimeout; f != nil {
 		f()
 	}
 	delete(k.held, id)
@@ -204,8 +204,8 @@ func (d *Delivery) AfterTimeout(f func()) {
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if _, open := k.held[d.id()]; open {
-		k.held[d.id()] = f
+	if k.holdsLocked(d) {
+		k.held[d.id()] = heldDelivery{term: d.Term, epoch: d.epoch, onTimeout: f}
 	} else if d.epoch == k.epoch && d.verb == 0 {
 		f()
 	}

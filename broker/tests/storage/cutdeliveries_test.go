@@ -2,6 +2,7 @@ package storage_test
 
 import (
 	"bytes"
+	"errors"
 	"io"
 	"iter"
 	"path/filepath"
@@ -11,6 +12,7 @@ import (
 	"weida/broker"
 	"weida/broker/client"
 	"weida/broker/tests/internal/rig"
+	"weida/broker/wire"
 	"weida/fsync"
 	"weida/fsync/faultfs"
 	"weida/fsync/memfs"
@@ -123,6 +125,67 @@ func TestBodyContinuesAfterAPowerCutOnlyIfItsDeliveryIsOpen(t *testing.T) {
 				t.Fatalf("read %d bytes of attempt %d: %v", len(got), d.Attempt, err)
 			}
 			r.Check(d.Accept(r.Ctx))
+			r.wantAccepted(1)
+		})
+	}
+}
+
+// A power cut undoes a consumer's last delivery. The earlier ones are still open, so the application must not get them
+// again.
+func TestPowerCutTakesOnlyTheUnflushedDeliveries(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r := newCutConsumer(t, "s", []byte("a"), []byte("b"), []byte("c"))
+		settled, held := r.take(), r.take()
+		r.holdFlushes()
+		undone := r.take()
+		r.cutPower()
+		r.Check(settled.Accept(r.Ctx))
+		r.Start(0)
+
+		again := r.take()
+		if again.Offset != undone.Offset {
+			t.Fatalf("offset %d is delivered again as attempt %d", again.Offset, again.Attempt)
+		}
+		err := undone.Accept(r.Ctx)
+		if e, ok := errors.AsType[*wire.Error](err); !ok || e.Code != wire.StaleSettle {
+			t.Errorf("the accept of the undone delivery: %v", err)
+		}
+		r.Check(held.Extend(r.Ctx, time.Minute))
+		r.Check(held.Accept(r.Ctx))
+		r.Check(again.Accept(r.Ctx))
+		r.wantAccepted(3)
+	})
+}
+
+// A consumer with the default options ends if its application has a delivery that is lost. It goes on if the power cut
+// has undone only one that was fetched ahead.
+func TestDefaultConsumerAfterAPowerCut(t *testing.T) {
+	t.Parallel()
+	for name, taken := range map[string]bool{"taken": true, "fetched ahead": false} {
+		virtual.Run(t, name, func(t *testing.T) {
+			r := newCutConsumer(t, "", []byte("a"), []byte("b"))
+			held := r.take()
+			r.holdFlushes()
+			r.consumer.Allow(2)
+			time.Sleep(time.Second)
+			if taken {
+				r.take()
+			}
+			r.cutPower()
+			r.Start(0)
+
+			d, err, _ := r.next()
+			if taken {
+				if err == nil {
+					t.Errorf("the consumer goes on with %+v", d)
+				}
+				return
+			}
+			if err != nil || d.Offset != 1 {
+				t.Fatalf("got %+v, %v", d, err)
+			}
+			r.Check(held.Accept(r.Ctx))
 			r.wantAccepted(1)
 		})
 	}
