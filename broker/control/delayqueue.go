@@ -67,9 +67,10 @@ func (s *State) admitDelays(m *Mutation, old *Queue) *Error {
 		"exchanges, which the cluster manages; choose another name", fieldDelays, routing.DelayQueuePrefix)
 }
 
-// admitDelayed refuses a new delayed exchange whose queue could have no name.
+// admitDelayed refuses a new delayed exchange whose queue could have no name. A restore may create one, because
+// an earlier release has allowed it.
 func (s *State) admitDelayed(m *Mutation) *Error {
-	if m.Exchange == nil || !m.Exchange.Delayed || len(m.Name) <= DelayedNameMax ||
+	if m.Exchange == nil || !m.Exchange.Delayed || len(m.Name) <= DelayedNameMax || m.IgnoreQuotas ||
 		s.exchanges.byName[m.Name] != nil || s.ClusterVersion() < feature.DelayQueues {
 		return nil
 	}

@@ -65,7 +65,8 @@ type Mutation struct {
 	Issuer *IssuerSpec `json:"issuer,omitempty"`
 	// Quota is the spec of an apply or a create of that kind.
 	Quota *QuotaSpec `json:"quota,omitempty"`
-	// IgnoreQuotas creates a queue or an exchange also beyond its quotas, as a restore does. It needs cluster version 10.
+	// IgnoreQuotas creates a queue or an exchange also beyond its quotas, as a restore does. It also allows a delayed
+	// exchange with a name above DelayedNameMax. It needs cluster version 10.
 	IgnoreQuotas bool `json:"ignoreQuotas,omitzero"`
 	// AbsentNodes names the nodes whose exclusive queues do not count against the quotas of a new queue. It needs cluster
 	// version 11.

@@ -68,7 +68,7 @@ func (p *restorePlanner) checkExchange(ctx context.Context, s *restoreStep) erro
 		some = some[n:]
 	}
 	if s.existing == nil {
-		_, err := p.api.Create(ctx, s.manifest, adminclient.ChangeOptions{DryRun: true, IgnoreQuotas: p.quotas})
+		_, err := p.api.Create(ctx, s.manifest, adminclient.ChangeOptions{DryRun: true, IgnoreQuotas: p.ignoresQuotas(s)})
 		return err
 	}
 	var wanted control.ExchangeSpec

@@ -113,6 +113,12 @@ func (r *restoreRun) skipsTarget(q *archive.Queue, others []archive.Resource) bo
 
 func (s *restoreStep) delays() bool { return s.queue != nil && routing.IsDelayQueue(s.manifest.Name) }
 
+// ignoresQuotas reports whether the creation of a resource needs adminclient.ChangeOptions.IgnoreQuotas. That also
+// admits a delayed exchange of an earlier release whose name is too long for its queue.
+func (r *restoreRun) ignoresQuotas(s *restoreStep) bool {
+	return r.quotas || (s.manifest.Kind == control.KindExchange && len(s.manifest.Name) > control.DelayedNameMax)
+}
+
 // releaseDelays lets the delayed exchanges route their messages. The restore has made all bindings.
 func (r *restoreRun) releaseDelays(ctx context.Context, queues []*restoreStep) error {
 	for _, s := range queues {

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -197,6 +198,36 @@ func TestRestoreKeepsAQueueWithAReservedName(t *testing.T) {
 		}
 		if c.Queue(empty).Spec.Restoring {
 			t.Error("the empty queue still waits for the restore")
+		}
+	})
+}
+
+// 0.7.0 allows a delayed exchange whose name is too long for its queue. A restore gives it the state that an upgrade
+// does: it routes the messages that have no delay.
+func TestRestoreKeepsADelayedExchangeWithALongName(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		c := startTestCluster(t, 1)
+		spec := &control.ExchangeSpec{Type: control.ExchangeFanout, Delayed: true}
+		c.Change(control.Mutation{Verb: control.Create, Kind: control.KindExchange, Name: "later", Exchange: spec})
+		c.Bind("later", control.Binding{Queue: "demo"})
+		contents := c.backUpAll()
+		long := strings.Repeat("x", control.DelayedNameMax+1)
+		i := slices.IndexFunc(contents.Resources, func(r archive.Resource) bool { return r.Name == "later" })
+		contents.Resources[i].Name = long
+
+		c = startTestCluster(t, 1)
+		manifest := &adminclient.Manifest{Kind: control.KindExchange, Name: long, Spec: contents.Resources[i].Spec}
+		_, err := c.api.Create(c.Ctx, manifest, adminclient.ChangeOptions{})
+		if refused, ok := errors.AsType[*adminclient.Error](err); !ok || refused.Field != "metadata.name" {
+			t.Errorf("a create outside a restore ends with %v", err)
+		}
+		c.restoreAll(contents)
+		p, err := c.client.ExchangeProducer(c.Ctx, long, client.ProducerOptions{Want: wire.Stored(wire.Flushed)})
+		succeed(t, err)
+		c.Publish(p, client.Message{Bytes: []byte("now")})
+		if body := string(c.Body(c.lease("demo"))); body != "now" {
+			t.Errorf("the queue has got %q", body)
 		}
 	})
 }

@@ -296,7 +296,7 @@ func (r *restoreRun) create(ctx context.Context, steps []*restoreStep) (err erro
 		if s.existing != nil {
 			continue
 		}
-		o := adminclient.ChangeOptions{IgnoreQuotas: r.quotas}
+		o := adminclient.ChangeOptions{IgnoreQuotas: r.ignoresQuotas(s)}
 		ctx := ctx
 		if len(s.harms) > 0 {
 			ctx = adminclient.WithConsent(ctx)
