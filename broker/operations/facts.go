@@ -162,6 +162,7 @@ func (o *Node) otherFacts(ctx context.Context, group uint64) []status.Facts {
 		facts, err := readFacts.forGroup(ctx, o, node.Number(), group, none{})
 		if peers := o.cluster.Peers; err != nil && peers != nil {
 			err = cmp.Or(peers.Links().Outdated(raftstore.NodeID(node.Number())), err)
+			f.LastHeld = peers.Links().LastHeld(raftstore.NodeID(node.Number()))
 		}
 		switch {
 		case err != nil:

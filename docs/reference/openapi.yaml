@@ -7310,6 +7310,8 @@ components:
         clockOffsetMs:
           type: integer
           format: int64
+        lastHeld:
+          type: boolean
         kafka:
           anyOf:
           - $ref: "#/components/schemas/KafkaListener"

@@ -18,6 +18,8 @@ type Facts struct {
 	Slow string `json:"slow,omitempty"`
 	// ClockOffsetMS is how far the node's wall clock is ahead of those of its peers. It is negative if it is behind.
 	ClockOffsetMS int64 `json:"clockOffsetMs,omitempty"`
+	// LastHeld says that a node which did not answer held the cluster version when the asking node last had a link to it.
+	LastHeld bool `json:"lastHeld,omitempty"`
 	// Kafka is nil unless the node has a Kafka listener.
 	Kafka *KafkaListener `json:"kafka,omitempty"`
 	// MaxClusterVersion is the highest cluster version that the node supports. A node of version 1 leaves it out.

@@ -86,7 +86,14 @@ func (c *Cluster) holdNotices() []Notice {
 
 // checkLastHold refuses to give up the only node that is known to hold the cluster version.
 func (c *Cluster) checkLastHold(n *control.Node) error {
-	if with, _ := c.holds(); len(with) != 1 || with[0] != n.Metadata.Name {
+	with, _ := c.holds()
+	f := c.factsOf(n.Number())
+	if len(with) == 0 && f != nil && f.LastHeld && c.Registry.ClusterVersion < control.MaxClusterVersion {
+		return unsafe("this node held the cluster at version %d before it went down, and no running node does; needed: "+
+			"restart another node with WEIDA_HOLD_VERSION=%[1]d until the removal is done, or replace this one",
+			control.MinClusterVersion)
+	}
+	if len(with) != 1 || with[0] != n.Metadata.Name {
 		return nil
 	}
 	return unsafe("only this node holds the cluster at version %d, and the previous release cannot open a higher one; "+

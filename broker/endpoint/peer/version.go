@@ -78,6 +78,17 @@ func (l *Links) Version(node raftstore.NodeID) (supported uint32, holds bool) {
 	return h.version(k.dials), h.features&featureHold != 0
 }
 
+// LastHeld returns the Options.Holds of a node's last hello, also if its link is down. It is false before the first.
+func (l *Links) LastHeld(node raftstore.NodeID) bool {
+	k := l.link(node)
+	if k == nil {
+		return false
+	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.hello[kindRaft].features&featureHold != 0
+}
+
 // DropOutdated closes the links to nodes below the required version. Call it after Options.RequiredVersion has risen.
 func (l *Links) DropOutdated() {
 	for _, k := range l.all() {

@@ -11,10 +11,12 @@ import (
 	"time"
 
 	"weida/broker"
+	"weida/broker/api/adminclient"
 	"weida/broker/api/status"
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/tests/internal/rig"
+	"weida/broker/wire"
 	"weida/fuzz/testbed/inprocess"
 	"weida/fuzz/testbed/virtual"
 	"weida/raftstore"
@@ -184,5 +186,36 @@ func TestHoldOfOneNode(t *testing.T) {
 		r.AwaitStatus(0, "the late hold", func(s status.ClusterStatus) bool {
 			return slices.Equal(s.ClusterVersion.LateHolds, []string{"n3"}) && len(s.ClusterVersion.HeldBackBy) == 0
 		})
+	})
+}
+
+// The removal of the only node with the hold would raise the version, also while that node is down.
+func TestHolderThatIsDownIsNotRemoved(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r := rig.NewCluster(t, 5, rig.Holding, inprocess.AdminPort)
+		r.Registered(0)
+		for i := range 4 {
+			r.Configs[i].HoldVersion = 0
+			r.Restart(i)
+		}
+		leadControl(r, 0)
+		remove := func(name string) error {
+			_, err := r.Admin(0).ChangeNode(r.Ctx, control.NodeRemove, name, adminclient.ChangeOptions{DryRun: true})
+			return err
+		}
+		time.Sleep(10 * time.Second)
+		r.Stop(3, 4)
+		time.Sleep(10 * time.Second)
+		if err := remove("n5"); !adminclient.HasCode(err, wire.Unsafe) {
+			t.Errorf("the removal of the holder ends with %v", err)
+		}
+		r.Check(remove("n4"))
+
+		r.Start(3)
+		rig.Holding(&r.Configs[1])
+		r.Restart(1)
+		time.Sleep(10 * time.Second)
+		r.Check(remove("n5"))
 	})
 }
