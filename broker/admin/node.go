@@ -21,6 +21,8 @@ type Node interface {
 	Try(m control.Mutation) control.Result
 	// Registry is the committed registry as of now.
 	Registry() status.Registry
+	// RegistryOfName suffices to show the queue or the exchange with a name. Its cost does not depend on the others.
+	RegistryOfName(name string) status.Registry
 	// Changes returns the changes after a version, as control.State.Changes does.
 	Changes(after uint64, most int) status.Changes
 	// Moved is closed when the registry may have changed after the call.

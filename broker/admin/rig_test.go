@@ -169,6 +169,8 @@ func (r *rig) GroupFacts(context.Context, uint64) []status.Facts {
 	return append([]status.Facts{r.local}, r.others...)
 }
 
+func (r *rig) RegistryOfName(string) status.Registry { return r.Registry() }
+
 func (r *rig) ReadState(f func(*control.State)) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -31,13 +31,9 @@ var (
 // outdatedQueues works on a copy of the registry, which must not stay locked while many queues are compared.
 func (s *resourceRoutes) outdatedQueues(*httpapi.Call) (status.OutdatedQueues, error) {
 	list := status.OutdatedQueues{Items: []control.OutdatedQueue{}}
-	var snapshot []byte
-	s.node.ReadState(func(state *control.State) { snapshot = state.Snapshot() })
-	state, err := control.Restore(snapshot)
-	if err != nil {
-		panic("bug: admin: the registry cannot restore its own snapshot: " + err.Error())
-	}
-	list.Items = append(list.Items, state.OutdatedQueues()...)
+	var makeCopy func() *control.State
+	s.node.ReadState(func(state *control.State) { makeCopy = state.Copier() })
+	list.Items = append(list.Items, makeCopy().OutdatedQueues()...)
 	return list, nil
 }
 

@@ -168,7 +168,9 @@ func (s *resourceRoutes) proposeJudged(c *httpapi.Call, k *kind, j *judgedMutati
 	}
 	m := &j.Mutation
 	if m.Issuer != nil {
-		j.warnings = append(j.warnings, status.IssuerWarnings(m.Issuer, s.node.Registry().Clients)...)
+		var clients []control.Client
+		s.node.ReadState(func(state *control.State) { clients = control.ClientsOf(state).List() })
+		j.warnings = append(j.warnings, status.IssuerWarnings(m.Issuer, clients)...)
 	}
 	j.warnings = append(j.warnings, s.quotaWarnings(c, m)...)
 	complete := s.withPolicies(*m)

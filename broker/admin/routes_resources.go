@@ -134,9 +134,17 @@ type List[T any] struct {
 	Next            string `json:"next,omitempty"` // name of the last item, where more follow
 }
 
+// registryFor returns a registry that suffices to show one resource. It may lack the others.
+func (s *resourceRoutes) registryFor(k *kind, name string) status.Registry {
+	if k != queues && k != exchanges {
+		return s.node.Registry()
+	}
+	return s.node.RegistryOfName(name)
+}
+
 // now returns the current resource, or nil.
 func (s *resourceRoutes) now(k *kind, name string) any {
-	reg := s.node.Registry()
+	reg := s.registryFor(k, name)
 	if i, ok := k.find(&reg, name); ok {
 		return k.view(s.localPresenter(), &reg, i)
 	}
@@ -236,7 +244,7 @@ func (s *resourceRoutes) one(w http.ResponseWriter, c *httpapi.Call, k *kind) er
 	if err != nil {
 		return err
 	}
-	reg := s.node.Registry()
+	reg := s.registryFor(k, c.Name)
 	reg.Quotas = visibleQuotas(who, reg.Quotas)
 	i, ok := k.find(&reg, c.Name)
 	if !ok {

@@ -416,7 +416,7 @@ func (m *Manager) bootstrap(ctx context.Context) {
 	for {
 		changed := m.Registry.Changed()
 		l, turnover := m.Registry.Leadership()
-		if len(m.Registry.Copy().Nodes) > 0 {
+		if len(m.Registry.Nodes()) > 0 {
 			return
 		}
 		if l.Leads {

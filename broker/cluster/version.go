@@ -106,7 +106,9 @@ func (k *versionKeeper) writeFirst(ctx context.Context) error {
 // open adopts the version of the replayed control log. A node without seeds raises it first.
 func (k *versionKeeper) open(ctx context.Context) {
 	_, _ = k.step(ctx, k.peers == nil) // run repeats a step that failed, and logs the error
-	if k.current.Load() == 0 && k.registry.Copy().Version > 0 {
+	var entries uint64
+	k.registry.Read(func(s *control.State) { entries = s.Version() })
+	if k.current.Load() == 0 && entries > 0 {
 		k.dir.Log.Info("this node serves once a majority of its cluster runs this build")
 	}
 }

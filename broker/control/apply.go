@@ -100,7 +100,7 @@ func (s *State) mutateExchange(m *Mutation) Result {
 		s.deleteDelayQueue(m, &res)
 	}
 	if res.Changed && m.Exchange != nil && m.Exchange.AlternateExchange != "" {
-		s.reviewDefaultRoutes(s.queues, &res)
+		s.reviewDefaultRoutes(s.queuesIn(s.index.defaultRoutes), &res)
 	}
 	return res
 }
@@ -127,9 +127,9 @@ func (s *State) admit(m *Mutation, o object) *Error {
 		return m.admit(o.meta, 0, QueuesMax)
 	}
 	limit := s.limits().Queues
-	err := m.admit(o.meta, s.queues.countedQueues(limit), limit)
+	err := m.admit(o.meta, len(s.queues)-len(s.index.delayQueues), limit)
 	if err == nil && o.meta == nil {
-		err = cmp.Or(s.admitToQuotas(m), s.queues.admitTemporary(m, s.ClusterVersion()))
+		err = cmp.Or(s.admitToQuotas(m), s.admitTemporary(m))
 	}
 	return noteHigherLimit(err, limit, QueuesMax)
 }
@@ -243,7 +243,7 @@ func (s *State) markDeleted(m *Mutation, o object) bool {
 		if o.queue == nil {
 			o.status.Conditions = []Condition{stopping}
 		}
-		if s.exchanges.routes.CloseQueue(o.meta.UID) {
+		if !s.isTrial && s.exchanges.routes.CloseQueue(o.meta.UID) {
 			s.exchanges.routes.SetVersion(s.version)
 		}
 	}
@@ -365,6 +365,8 @@ func (s *State) drop(o object) Result {
 	switch {
 	case o.queue != nil:
 		delete(s.queues, o.meta.Name)
+		i, _ := slices.BinarySearchFunc(s.ordered, o.queue, compareUIDs)
+		s.ordered = slices.Delete(s.ordered, i, i+1)
 		s.deadLetters.remove(o.queue)
 		s.dropNotes(o.meta.UID)
 		s.exchanges.drop(s.exchanges.dropBindings(o.meta.UID, &s.history), &s.history)

@@ -217,6 +217,7 @@ func (t *exchangeTable) addBindings(e *Exchange, c *Bind, limit int, queues queu
 		if !exists || !slices.Equal(b.Creators, old.Creators) {
 			b.Suspended = clients.suspends(b)
 			t.routes.Put(b)
+			t.rebound = append(t.rebound, b.Target.UID)
 			changed++
 		}
 	}
@@ -253,6 +254,9 @@ func (t *exchangeTable) bindingsChanged(e *Exchange, h *history) {
 // dropBindings removes the bindings from and to a queue or an exchange whose record is deleted. It returns the
 // auto-delete exchanges that have lost their last binding, which the caller deletes.
 func (t *exchangeTable) dropBindings(uid uint64, h *history) (unbound []*Exchange) {
+	for b := range t.routes.From(uid, routing.End{}, "") {
+		t.rebound = append(t.rebound, b.Target.UID)
+	}
 	for _, source := range t.routes.Remove(uid) {
 		e := t.byName[source.Name]
 		if t.bindingsChanged(e, h); e.unbound() {

@@ -41,6 +41,7 @@ func (t *exchangeTable) removeBinding(e *Exchange, b *Binding) int {
 	list := t.matching(e, b)
 	for _, one := range list {
 		t.routes.Delete(e.Metadata.UID, one.Target, one.ID())
+		t.rebound = append(t.rebound, one.Target.UID)
 	}
 	return len(list)
 }

@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 
+	"weida/internal/lists"
 	"weida/internal/varint"
 )
 
@@ -25,9 +26,9 @@ func (t *placementTable) noteChosenLeader(c *Place) bool {
 	return false
 }
 
-// queuesToBalance returns the queues without a chosen leader, in order of uid.
-func (t *placementTable) queuesToBalance(queues queueTable) []*Queue {
-	return slices.DeleteFunc(queues.byUID(), func(q *Queue) bool { return t.chosenLeaders[q.Metadata.UID] != 0 })
+// withoutChosenLeaders returns a new list with the queues whose leaders the balance may move.
+func (t *placementTable) withoutChosenLeaders(queues []*Queue) []*Queue {
+	return lists.Filter(queues, func(q *Queue) bool { return t.chosenLeaders[q.Metadata.UID] == 0 })
 }
 
 // writeChosenLeaders adds a uid and a node's number for each choice, in order of uid.

@@ -185,8 +185,9 @@ func appendReplicas(b []byte, list []Replica) []byte {
 }
 
 func (d *decoder) replicas() []Replica {
-	var list []Replica
-	for range d.count(replicaSizeMin) {
+	n := d.count(replicaSizeMin)
+	list := slices.Grow([]Replica(nil), n)
+	for range n {
 		list = append(list, d.replica())
 	}
 	return list

@@ -339,7 +339,7 @@ func TestSnapshotSurvives(t *testing.T) {
 		s.history, back.history = history{}, history{}
 		if d := cmp.Diff(s, back, cmp.AllowUnexported(State{}, nodeTable{}, retiredSet{}, named{}, history{}),
 			cmp.AllowUnexported(ClientTable{}, exchangeTable{}, placementTable{}, definitionTable{}, revocationTable{}),
-			cmp.AllowUnexported(policySet{}),
+			cmp.AllowUnexported(policySet{}, index{}, uidGroups{}, quotaUsage{}, quotaShare{}),
 			cmp.Transformer("bindings", func(t routing.Table) int { return t.Len() }),
 			emptyIsNil); d != "" {
 			t.Error(d)
@@ -365,7 +365,7 @@ func TestRestoreRefuses(t *testing.T) {
 	for why, spoil := range map[string]func(s *State, q *Queue){
 		"empty name":            func(_ *State, q *Queue) { q.Metadata.Name = "" },
 		"bad name":              func(_ *State, q *Queue) { q.Metadata.Name = "a\x00" },
-		"order":                 func(_ *State, q *Queue) { q.Metadata.Name = "zz" },
+		"name twice":            func(s *State, _ *Queue) { s.ordered[0].Metadata.Name = s.ordered[1].Metadata.Name },
 		"twice":                 func(_ *State, q *Queue) { q.Metadata.Name = "z" },
 		"no uid":                func(_ *State, q *Queue) { q.Metadata.UID = 0 },
 		"uid twice":             func(_ *State, q *Queue) { q.Metadata.UID = 21 },
@@ -531,5 +531,23 @@ func TestClusterVersionInLogAndSnapshot(t *testing.T) {
 		if _, err := Decode([]byte{3, 14, version}); err == nil {
 			t.Errorf("a raise to version %d was decoded", version)
 		}
+	}
+}
+
+func TestRestoreRefusesQueuesOutOfOrder(t *testing.T) {
+	s := NewState()
+	mustApply(t, s, queueChange(Create, "first"), queueChange(Create, "second"))
+	_, err := Restore([]byte(strings.Replace(string(s.Snapshot()), "first", "third", 1)))
+	if err == nil || !strings.Contains(err.Error(), "names out of order") {
+		t.Error(err)
+	}
+}
+
+func TestSnapshotterKeepsItsState(t *testing.T) {
+	s := routed(t)
+	want, encode := s.Snapshot(), s.Snapshotter()
+	mustApply(t, s, bindAs("", "x", Binding{Queue: "q", Key: "b"}), queueChange(Delete, "q"), queueChange(Create, "r"))
+	if got := encode(); string(got) != string(want) {
+		t.Errorf("got %x, want %x", got, want)
 	}
 }

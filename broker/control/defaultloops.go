@@ -1,7 +1,6 @@
 package control
 
 import (
-	"cmp"
 	"slices"
 
 	"weida/broker/wire/routing"
@@ -48,27 +47,25 @@ func (t *exchangeTable) reachedBy(r exchangeRoute) map[uint64]bool {
 	return reached
 }
 
-// behind returns the queues to which some bindings may lead.
-func (t queueTable) behind(bindings []Binding) queueTable {
-	bound := make(queueTable)
+// behind returns the queues with a dead-letter exchange from defaults to which some bindings may lead.
+func (s *State) behind(bindings []Binding) []*Queue {
+	var bound uidSet
 	for i := range bindings {
 		if bindings[i].Exchange != "" {
-			return t
+			return s.queuesIn(s.index.defaultRoutes)
 		}
-		bound[bindings[i].Queue] = t[bindings[i].Queue]
+		q := s.queues[bindings[i].Queue]
+		bound.set(q.Metadata.UID, q.hasExchangeFromDefaults())
 	}
-	return bound
+	return s.queuesIn(bound)
 }
 
 // reviewDefaultRoutes stops the removals of the queues to which their own route from defaults leads. It names them in
 // res, so that the reconcilers put their specs into effect.
-func (s *State) reviewDefaultRoutes(queues queueTable, res *Result) {
+func (s *State) reviewDefaultRoutes(queues []*Queue, res *Result) {
 	var returning []*Queue
 	reached := make(map[exchangeRoute]map[uint64]bool)
 	for _, q := range queues {
-		if !q.hasExchangeFromDefaults() {
-			continue
-		}
 		route := s.declaredQueue(q).Spec.Delivery.exchangeRoute()
 		if reached[route] == nil {
 			reached[route] = s.exchanges.reachedBy(route)
@@ -77,7 +74,7 @@ func (s *State) reviewDefaultRoutes(queues queueTable, res *Result) {
 			returning = append(returning, q)
 		}
 	}
-	slices.SortFunc(returning, func(a, b *Queue) int { return cmp.Compare(a.Metadata.UID, b.Metadata.UID) })
+	slices.SortFunc(returning, compareUIDs)
 	var changed []uint64
 	for _, q := range returning {
 		s.stripPolicies(q)

@@ -86,20 +86,6 @@ func (s *State) deleteDelayQueue(m *Mutation, res *Result) {
 	}
 }
 
-// countedQueues returns the number of the queues that count toward a limit. Below it, the number may be too high.
-func (t queueTable) countedQueues(limit int) int {
-	n := len(t)
-	if n < limit {
-		return n
-	}
-	for _, q := range t {
-		if q.Spec.Delays {
-			n--
-		}
-	}
-	return n
-}
-
 // delayQueues proposes the next change that the queues of the delayed exchanges need.
 func (r *LeaderReconciler) delayQueues(s *State) outcome {
 	if s.ClusterVersion() < feature.DelayQueues || s.nodes.len() == 0 {
@@ -112,19 +98,19 @@ func (r *LeaderReconciler) delayQueues(s *State) outcome {
 		}
 	}
 	replicas := s.replicasOfDelayQueues()
-	for name, e := range s.exchanges.byName {
-		if e.Spec.Delayed && len(name) <= DelayedNameMax && s.queues[routing.DelayQueue(name)] == nil {
+	for uid := range s.index.delayedExchanges {
+		if name := s.exchanges.get(uid).Metadata.Name; len(name) <= DelayedNameMax && s.queues[routing.DelayQueue(name)] == nil {
 			spec := delayQueueSpec(name)
 			spec.Replicas = replicas
 			consider(Mutation{Verb: Create, Name: routing.DelayQueue(name), Queue: &spec})
 		}
 	}
-	for name, q := range s.queues {
-		if !q.Spec.Delays || q.Spec.Restoring || q.Metadata.DeletionTimestamp != 0 {
+	for _, q := range s.queuesIn(s.index.delayQueues) {
+		if q.Spec.Restoring || q.Metadata.DeletionTimestamp != 0 {
 			continue
 		}
 		if spec := s.wantedDelaySpec(q, replicas); !sameQueueSpec(&spec, &q.Spec) {
-			consider(Mutation{Verb: Apply, Name: name, Queue: &spec, Expected: new(q.Metadata.ResourceVersion)})
+			consider(Mutation{Verb: Apply, Name: q.Metadata.Name, Queue: &spec, Expected: new(q.Metadata.ResourceVersion)})
 		}
 	}
 	if first == nil {

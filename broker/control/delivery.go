@@ -5,10 +5,9 @@ import (
 	"encoding/binary"
 	"encoding/json"
 	"fmt"
-	"maps"
-	"slices"
 	"time"
 
+	"weida/internal/lists"
 	"weida/internal/varint"
 )
 
@@ -209,14 +208,11 @@ func (d *decoder) policy() DeliveryPolicy {
 	return p
 }
 
-// appendPolicies encodes the section of a snapshot that has the policies, in order of their queues' names.
-func (t queueTable) appendPolicies(b []byte) []byte {
-	names := slices.DeleteFunc(slices.Sorted(maps.Keys(t)), func(name string) bool {
-		return !t[name].Spec.Delivery.usesFixedLayout()
-	})
-	b = binary.AppendUvarint(b, uint64(len(names)))
-	for _, name := range names {
-		q := t[name]
+// appendPolicies encodes the section of a snapshot that has the policies. The queues are in order of name.
+func appendPolicies(b []byte, queues []*Queue) []byte {
+	queues = lists.Filter(queues, func(q *Queue) bool { return q.Spec.Delivery.usesFixedLayout() })
+	b = binary.AppendUvarint(b, uint64(len(queues)))
+	for _, q := range queues {
 		b = q.Spec.Delivery.append(binary.AppendUvarint(b, q.Metadata.UID))
 	}
 	return b

@@ -120,6 +120,7 @@ type exchangeTable struct {
 	routes routing.Table
 	// alternateSetters are the clients that have set an alternate exchange, by the uid of its exchange.
 	alternateSetters map[uint64][]string
+	rebound          []uint64 // the targets that have gained or lost a binding in the entry that is being applied
 }
 
 // get returns the exchange with a uid, or nil.

@@ -51,7 +51,7 @@ func applyEncoded(s *State, c Command) Result {
 	if err != nil {
 		panic(err)
 	}
-	return s.Apply(s.Version()+1, back)
+	return applyChecked(s, s.Version()+1, back)
 }
 
 func mustApply(t testing.TB, s *State, commands ...Command) {

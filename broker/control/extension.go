@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"weida/broker/control/extension"
+	"weida/internal/varint"
 )
 
 // From MaintenanceVersion on, a command and a snapshot may end with an extension block. A new field of a spec is a row
@@ -60,6 +61,20 @@ func (c *Command) extensions() []extensionField {
 }
 
 func (s *State) extensions() []extensionField {
+	return append(s.otherExtensions(), s.queueExtensions()...)
+}
+
+// queueExtensions are the fields of the queues' specs. To write them, the state needs only its list of queues.
+func (s *State) queueExtensions() []extensionField {
+	return queueFields.inSnapshot(s.queueSpecs, func(d *decoder) *QueueSpec {
+		if q := s.findUID(KindQueue, d.Uint()).queue; q != nil {
+			return &q.Spec
+		}
+		return nil
+	})
+}
+
+func (s *State) otherExtensions() []extensionField {
 	e, p := &s.exchanges, &s.placements
 	return slices.Concat([]extensionField{
 		{8, "the client that set a resource", repeated, s.writeSetters, s.readSetter},
@@ -87,12 +102,6 @@ func (s *State) extensions() []extensionField {
 		{146, "the upgrade to delay queues", once, s.writeDelayQueuesAt, s.readDelayQueuesAt},
 		{171, "an ownerless queue", repeated, s.writeOwnerless, s.readOwnerless},
 	},
-		queueFields.inSnapshot(s.queues.specs, func(d *decoder) *QueueSpec {
-			if q := s.findUID(KindQueue, d.Uint()).queue; q != nil {
-				return &q.Spec
-			}
-			return nil
-		}),
 		connectorFields.inSnapshot(s.connectors.specs, func(d *decoder) *ConnectorSpec {
 			if c := s.findUID(KindConnector, d.Uint()).connector; c != nil {
 				return &c.Spec
@@ -101,6 +110,18 @@ func (s *State) extensions() []extensionField {
 		}),
 		clientRoleFields.inSnapshot(s.clients.specs, s.clients.readSpecKey),
 		anyRoleFields.inSnapshot(s.clients.specs, s.clients.readAnySpecKey))
+}
+
+// recorded returns a field that writes the values which this one has now.
+func (field extensionField) recorded() extensionField {
+	var values []byte
+	field.write(func(value []byte) { values = append(varint.Append(values, uint64(len(value))), value...) })
+	field.write = func(add func([]byte)) {
+		for d := newDecoder(values); len(d.Rest) > 0; {
+			add(d.Take(d.Uint()))
+		}
+	}
+	return field
 }
 
 // appendExtensions appends the block, unless every field has its default.

@@ -144,7 +144,7 @@ func (s *State) withoutForeignNames(spec *ClientSpec) *ClientSpec {
 
 // endRightsOn takes the name of a new queue or exchange from the imported clients that had it in the default host.
 func (s *State) endRightsOn(name string) {
-	if !strings.Contains(name, "/") {
+	if !strings.Contains(name, "/") || s.isTrial {
 		return
 	}
 	var holders []string

@@ -34,7 +34,7 @@ func (w *wild) apply(c Command) Result {
 		panic(err)
 	}
 	w.twin.Apply(w.index, c)
-	return w.s.Apply(w.index, back)
+	return applyChecked(w.s, w.index, back)
 }
 
 // step applies one random command.

@@ -21,6 +21,7 @@ type LeaderReconciler struct {
 	moves          replicaMoves
 	proposed       proposedReplicas
 	promotion      promotion
+	shortlist      shortlist
 }
 
 // NewLeaderReconciler returns a reconciler with no tasks. Call Load next.
@@ -47,15 +48,16 @@ func (r *LeaderReconciler) Load(s *State) {
 	r.load(s)
 }
 
-// WakeAll wakes every resource. Call it when a node becomes reachable or unreachable.
+// WakeAll wakes every resource that may depend on a node. Call it when a node becomes reachable or unreachable.
 func (r *LeaderReconciler) WakeAll() {
 	r.loop.WakeAll()
 	r.replan()
 }
 
-// replan discards the moves that have not begun, because the nodes or the policy have changed.
+// replan discards the moves and transfers that have not begun, because the nodes or the policy have changed.
 func (r *LeaderReconciler) replan() {
 	r.moves.plannedAt = 0
+	r.shortlist = shortlist{}
 	r.restart(keyMoves)
 }
 
@@ -179,7 +181,8 @@ func (r *LeaderReconciler) queue(t *task, q *Queue, s *State) outcome {
 	r.reportDrainedLeader(q, want, s)
 	place, lead := s.nodes.differs(base, want)
 	if !place && (!lead || st.Step != Steady) {
-		return outcome{wait: wait}
+		// Once a queue has been ready, only a change of the registry takes it from where it should be.
+		return outcome{wait: wait, settled: st.Step == Steady && st.ObservedGeneration > 0}
 	}
 	if st.ObservedGeneration > 0 && r.o.Usage != nil && len(s.nodes.newReplicas(base, want)) > 0 {
 		if want, wait = r.withRoom(t, q, s, plan); want == nil {
@@ -317,7 +320,7 @@ func (r *LeaderReconciler) node(t *task, n *Node, s *State) outcome {
 		return report(Condition{CondRemoval, "Drained", "nothing is on it any more; it can be stopped"})
 	}
 	plan, looked, moving := s.planner(anywhere), 0, false
-	for _, q := range s.queues.byUID() {
+	for _, q := range s.ordered {
 		i := slices.IndexFunc(q.Status.Placement, func(p Replica) bool { return p.Number == n.Number() })
 		if i < 0 || q.Metadata.DeletionTimestamp != 0 || q.Spec.IsExclusive() {
 			continue
@@ -432,13 +435,4 @@ func newlyCaughtUp(rows []Replica, have []Member) []uint64 {
 		}
 	}
 	return list
-}
-
-// balance proposes the next transfer of leadership that evens out the nodes, if there is one.
-func (r *LeaderReconciler) balance(s *State) outcome {
-	q, to := s.planner(r.rt.Sound).rebalance(func() []*Queue { return s.placements.queuesToBalance(s.queues) })
-	if q == nil {
-		return outcome{}
-	}
-	return outcome{command: placing(q, leadBy(q.Status.Placement, to))}
 }

@@ -119,10 +119,8 @@ func (r *LeaderReconciler) exclusive(t *task, q *Queue, s *State) outcome {
 
 // wakeExclusive schedules the exclusive queues of a node.
 func (r *LeaderReconciler) wakeExclusive(n *Node, s *State) {
-	for _, q := range s.queues.byUID() {
-		if q.Spec.Lifetime.Exclusive.Node == n.Metadata.Name {
-			r.enqueue(q.Metadata.UID).notBefore = 0
-		}
+	for _, uid := range s.index.exclusive.members[n.Metadata.Name].sorted() {
+		r.Wake(uid)
 	}
 }
 
@@ -148,19 +146,13 @@ func (d *decoder) lifetime() Lifetime {
 const TemporaryQueuesPercent = 90
 
 // admitTemporary refuses a new queue with a lifetime if it would take one of the last places.
-func (t queueTable) admitTemporary(m *Mutation, clusterVersion uint32) *Error {
-	limit := LimitsAt(clusterVersion).Queues
-	if m.Queue == nil || m.Queue.Lifetime == (Lifetime{}) || 100*len(t) < limit*TemporaryQueuesPercent ||
-		clusterVersion < feature.TemporaryQueuesLimit {
+func (s *State) admitTemporary(m *Mutation) *Error {
+	limit, temporary := s.limits().Queues, len(s.index.temporary)
+	if m.Queue == nil || m.Queue.Lifetime == (Lifetime{}) || 100*len(s.queues) < limit*TemporaryQueuesPercent ||
+		s.ClusterVersion() < feature.TemporaryQueuesLimit {
 		return nil
 	}
-	temporary := 0
-	for _, q := range t {
-		if q.Spec.Lifetime != (Lifetime{}) {
-			temporary++
-		}
-	}
-	if places := limit - (len(t) - temporary); 100*temporary < places*TemporaryQueuesPercent {
+	if places := limit - (len(s.queues) - temporary); 100*temporary < places*TemporaryQueuesPercent {
 		return nil
 	}
 	return &Error{Reason: TooMany, Kind: m.Kind, Name: m.Name, Message: fmt.Sprintf("the cluster has %d temporary "+

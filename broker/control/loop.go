@@ -10,7 +10,7 @@ import (
 // Idle is what Step returns when nothing is outstanding.
 const Idle = -1
 
-// Keys of the tasks that belong to no resource. No uid is that large.
+// Keys of the tasks that belong to no resource. No uid is as large as the last one.
 const (
 	keySelf    = math.MaxUint64 - iota // this node's own record
 	keyCluster                         // the members of the control group
@@ -31,6 +31,9 @@ type loop struct {
 	ready         []uint64         // FIFO of the tasks that are queued
 	timers        timers           // tasks that wait for a time
 	all           bool             // the next step schedules every resource
+	unsettled     uidSet           // the resources whose last outcome was not settled
+	allUnsettled  bool             // the next step schedules those
+	allConnectors bool             // the next step schedules every connector
 	changedQueues map[string]bool  // names of queues and exchanges that were created or deleted, for connectors
 	now           int64            // of the last step
 
@@ -65,6 +68,7 @@ type outcome struct {
 	command *Command
 	why     string // if command ends a queue's lifetime
 	wait    int64  // milliseconds until the next attempt; 0 if nothing is outstanding
+	settled bool   // no link or disk of a node can change the outcome
 }
 
 func newLoop(o Options) loop {
@@ -100,6 +104,13 @@ func (r *loop) load(s *State) {
 	}
 	slices.Sort(uids)
 	for _, uid := range uids {
+		r.restart(uid)
+	}
+}
+
+// restartUnsettled schedules the resources that are not settled, in order of uid.
+func (r *loop) restartUnsettled() {
+	for _, uid := range r.unsettled.sorted() {
 		r.restart(uid)
 	}
 }
@@ -177,8 +188,8 @@ func (r *loop) deferProposal(t *task) {
 // changed. Unknown uids are harmless.
 func (r *loop) Wake(uid uint64) { r.enqueue(uid).notBefore = 0 }
 
-// WakeAll wakes every resource. Call it when a node becomes reachable or unreachable.
-func (r *loop) WakeAll() { r.all = true }
+// WakeAll wakes every resource that may depend on a node. Call it when a node becomes reachable or unreachable.
+func (r *loop) WakeAll() { r.allUnsettled = true }
 
 // restart schedules a task without its backoff, because the desired state has changed.
 func (r *loop) restart(uid uint64) {
@@ -211,6 +222,10 @@ func (r *loop) Step(now int64, s *State) (wait int64) {
 		r.all = false
 		r.load(s)
 	}
+	if r.allUnsettled {
+		r.allUnsettled = false
+		r.restartUnsettled()
+	}
 	r.recheck(s)
 	for t := r.timers.next(now); t != nil; t = r.timers.next(now) {
 		r.enqueue(t.uid)
@@ -226,7 +241,7 @@ func (r *loop) Step(now int64, s *State) (wait int64) {
 		}
 	}
 	switch {
-	case len(r.ready) > 0 || len(r.changedQueues) > 0 || r.all:
+	case len(r.ready) > 0 || len(r.changedQueues) > 0 || r.all || r.allUnsettled || r.allConnectors:
 		return 0
 	case len(r.timers) > 0:
 		return max(r.timers[0].due-now, 1)
@@ -242,18 +257,19 @@ func (r *loop) clockWentBack() {
 	}
 }
 
-// recheck schedules the connectors of queues and exchanges that were created or deleted.
+// recheck schedules the connectors of queues and exchanges that were created or deleted, or all of them.
 func (r *loop) recheck(s *State) {
-	if len(r.changedQueues) == 0 {
+	if len(r.changedQueues) == 0 && !r.allConnectors {
 		return
 	}
 	var uids []uint64
 	for _, c := range s.connectors {
-		if r.changedQueues[c.Spec.Queue] || r.changedQueues[c.Spec.Exchange] {
+		if r.allConnectors || r.changedQueues[c.Spec.Queue] || r.changedQueues[c.Spec.Exchange] {
 			uids = append(uids, c.Metadata.UID)
 		}
 	}
 	clear(r.changedQueues)
+	r.allConnectors = false
 	slices.Sort(uids)
 	for _, uid := range uids {
 		r.restart(uid)
@@ -271,6 +287,7 @@ func (r *loop) run(t *task, s *State) {
 	if !t.asked || r.now >= t.notBefore {
 		t.failure.fresh = false
 		out, ok := r.work(t, s)
+		r.unsettled.set(t.uid, ok && !out.settled && t.uid < keyDelays)
 		if !ok {
 			delete(r.dampers, t.uid)
 			r.forget(t.uid)

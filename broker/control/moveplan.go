@@ -35,7 +35,7 @@ func (s *State) planMoves(u *placement.Usage, h nodeHealth, rebalance bool) plac
 		nodes = append(nodes, to)
 	}
 	var queues []*placement.Queue
-	for _, q := range s.queues.byUID() {
+	for _, q := range s.ordered {
 		if len(q.Status.Placement) > 0 && q.Metadata.DeletionTimestamp == 0 && !q.Spec.IsExclusive() {
 			queues = append(queues, s.nodes.describeForMoves(q, u, h))
 		}

@@ -44,10 +44,10 @@ func (r *NodeReconciler) Applied(c Command, res Result) {
 		c.Remove != nil, c.Lost != nil, c.Stuck != nil, c.Recover != nil, res.otherQueues != nil:
 		r.resource(c, res)
 	}
-	r.all = r.all || res.Client != nil // it may have set a connector
+	r.allConnectors = r.allConnectors || res.Client != nil // it may have set a connector
 	if res.Node != nil || c.Found != nil {
 		r.restart(keySelf)
-		r.all = true
+		r.WakeAll()
 	}
 }
 
@@ -57,8 +57,8 @@ func (r *NodeReconciler) work(t *task, s *State) (outcome, bool) {
 		return r.self(s), true
 	}
 	o := s.objectOf(t.uid)
-	if r.o.Postponed != nil && r.o.Postponed(t.uid, o.queue == nil || o.queue.changing()) {
-		return outcome{}, true
+	if wanted := o.queue == nil || o.queue.changing(); r.o.Postponed != nil && r.o.Postponed(t.uid, wanted) {
+		return outcome{settled: !wanted}, true
 	}
 	if out, over := r.retired(t, s.placements.retired.byUID[t.uid]); !over {
 		return out, true
@@ -163,7 +163,7 @@ func (r *NodeReconciler) queue(t *task, q *Queue, s *State) outcome {
 	switch {
 	case row == nil:
 		t.since = 0
-		return outcome{}
+		return outcome{settled: true}
 	case c.Metadata.DeletionTimestamp != 0:
 		return r.removal(t, c, row)
 	}

@@ -3,6 +3,7 @@ package control
 import (
 	"cmp"
 	"fmt"
+	"iter"
 	"slices"
 
 	"weida/internal/lists"
@@ -489,25 +490,34 @@ func (p planner) rebalance(queues func() []*Queue) (q *Queue, to uint64) {
 func (p planner) hops(queues []*Queue) map[hop]*Queue {
 	hops := make(map[hop]*Queue)
 	for _, q := range queues {
-		st := &q.Status
-		if st.Step != Steady || q.Metadata.DeletionTimestamp != 0 || q.Spec.Placement.PreferredLeader != "" {
-			continue
-		}
-		at := slices.IndexFunc(st.Placement, func(r Replica) bool { return r.Lead })
-		// A placement with a lost replica may be refused, and would then be chosen again in place of every other.
-		if at < 0 || slices.ContainsFunc(st.Placement, func(r Replica) bool { return !p.nodes.usable(&r) }) {
-			continue
-		}
-		for i := range st.Placement {
-			r := &st.Placement[i]
-			h := hop{st.Placement[at].Number, r.Number}
-			older := hops[h] == nil || q.Metadata.ResourceVersion < hops[h].Metadata.ResourceVersion
-			if i != at && older && p.nodes.usable(r) && acceptsReplicas(p.nodes.get(r.Number)) && p.available(r.Number) {
+		for h := range p.hopsOf(q) {
+			if hops[h] == nil || q.Metadata.ResourceVersion < hops[h].Metadata.ResourceVersion {
 				hops[h] = q
 			}
 		}
 	}
 	return hops
+}
+
+// hopsOf yields the possible transfers of one queue to available nodes.
+func (p planner) hopsOf(q *Queue) iter.Seq[hop] {
+	return func(yield func(hop) bool) {
+		st := &q.Status
+		if st.Step != Steady || q.Metadata.DeletionTimestamp != 0 || q.Spec.Placement.PreferredLeader != "" {
+			return
+		}
+		at := slices.IndexFunc(st.Placement, func(r Replica) bool { return r.Lead })
+		// A placement with a lost replica may be refused, and would then be chosen again in place of every other.
+		if at < 0 || slices.ContainsFunc(st.Placement, func(r Replica) bool { return !p.nodes.usable(&r) }) {
+			return
+		}
+		for i, r := range st.Placement {
+			possible := i != at && acceptsReplicas(p.nodes.get(r.Number)) && p.available(r.Number)
+			if possible && !yield(hop{st.Placement[at].Number, r.Number}) {
+				return
+			}
+		}
+	}
 }
 
 // lastHop returns the last transfer on the shortest path from a node to one for which below is true. The path is walked

@@ -53,7 +53,7 @@ func even(t *rapid.T, s *State, index uint64) {
 	for range 1000 {
 		out := r.balance(s)
 		if out.command == nil {
-			hops := s.planner(anywhere).hops(s.queues.byUID())
+			hops := s.planner(anywhere).hops(s.ordered)
 			for _, x := range s.nodes.sorted() {
 				for _, y := range s.nodes.sorted() {
 					d := s.LoadOf(x.Number()).Leads - s.LoadOf(y.Number()).Leads

@@ -163,7 +163,7 @@ func (s *State) mutateDefinition(m *Mutation) Result {
 	}
 	concerns := before.differsFor(&s.policies)
 	var changed []uint64
-	for _, q := range s.queues.byUID() {
+	for _, q := range s.ordered {
 		if !concerns(q.prefix(), q.Metadata.Name) {
 			continue
 		}
@@ -205,9 +205,11 @@ func (s *State) withDeclaredSpecs() *State {
 		return s
 	}
 	declared := *s
-	declared.queues = make(queueTable, len(s.queues))
-	for name, q := range s.queues {
-		declared.queues[name] = s.declaredQueue(q)
+	declared.ordered = slices.Clone(s.ordered) // encoder takes the specs from this list
+	for i, q := range s.ordered {
+		if _, differs := s.declared[q.Metadata.UID]; differs {
+			declared.ordered[i] = s.declaredQueue(q)
+		}
 	}
 	declared.exchanges.byName = make(map[string]*Exchange, len(s.exchanges.byName))
 	for name, e := range s.exchanges.byName {

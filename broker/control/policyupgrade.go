@@ -116,7 +116,7 @@ func (c *conversion) addPolicies(q *Queue) {
 func (s *State) convertPolicies() (changed []uint64) {
 	c := conversion{State: s, at: 1}
 	before := make(map[uint64]Queue)
-	queues := slices.DeleteFunc(s.queues.byUID(), func(q *Queue) bool { return q.Metadata.DeletionTimestamp != 0 })
+	queues := lists.Filter(s.ordered, func(q *Queue) bool { return q.Metadata.DeletionTimestamp == 0 })
 	for _, q := range queues {
 		before[q.Metadata.UID] = *q
 		c.at = max(c.at, q.Metadata.CreationTimestamp)

@@ -14,24 +14,18 @@ import (
 // OverQuota refuses a queue, an exchange or a binding for which a quota has no room.
 const OverQuota Reason = "over_quota"
 
-// QuotaCounts returns the queues, exchanges and bindings that count against a quota. It reads all queues and exchanges.
-func (s *State) QuotaCounts(spec QuotaSpec) QuotaAmounts { return s.countsWithout(nil, spec) }
+// QuotaCounts returns the queues, exchanges and bindings that count against a quota. It reads all queues and exchanges
+// only if the registry has no quota with that match.
+func (s *State) QuotaCounts(spec QuotaSpec) QuotaAmounts { return s.usage.of(spec) }
 
 // countsWithout is QuotaCounts without the exclusive queues of some nodes.
-func (s *State) countsWithout(absent []string, spec QuotaSpec) (used QuotaAmounts) {
-	for name, q := range s.queues {
-		counts := !q.Spec.Delays && !q.isDiscarded() && !slices.Contains(absent, q.Spec.Lifetime.Exclusive.Node)
-		if counts && spec.Covers(name) {
-			used.Queues++
-			used.Bindings += uint64(s.exchanges.routes.LenTo(q.Metadata.UID))
-		}
-	}
-	for name, e := range s.exchanges.byName {
-		if spec.countsExchange(name) {
-			used.Exchanges++
-		}
-		if spec.Covers(name) {
-			used.Bindings += uint64(s.exchanges.routes.LenTo(e.Metadata.UID))
+func (s *State) countsWithout(absent []string, spec QuotaSpec) QuotaAmounts {
+	used := s.usage.of(spec)
+	for node, queues := range s.index.exclusive.members {
+		if slices.Contains(absent, node) {
+			for uid := range queues {
+				s.usage.shares[uid].count(&used, spec, -1)
+			}
 		}
 	}
 	return used

@@ -131,7 +131,8 @@ func (r *Reconciler) Wake(uid uint64) {
 	}
 }
 
-// WakeAll wakes every resource. Call it when a node becomes reachable or unreachable.
+// WakeAll wakes every resource that may depend on a node. Call it when a node becomes reachable or unreachable. It
+// leaves out the queues that are placed as they should be and have no open replica here.
 func (r *Reconciler) WakeAll() {
 	r.node.WakeAll()
 	if r.leader != nil {

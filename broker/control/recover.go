@@ -116,7 +116,7 @@ func (f *Refounding) Apply(s *State) {
 		Made: true,
 	}}, Steady)
 	s.nodes.syncStatus(&s.cluster, &s.history)
-	for _, q := range s.queues.byUID() {
+	for _, q := range slices.Clone(s.ordered) {
 		switch number, kept := f.Keep[q.Metadata.UID]; {
 		case kept:
 			s.placements.beginRecovery(q.object(), s.nodes.get(number), true, &s.history)
@@ -136,7 +136,7 @@ func (f *Refounding) Apply(s *State) {
 		o.status.Epoch++
 		s.history.bumpVersion(o)
 	}
-	s.history.end()
+	s.endEntry()
 }
 
 // HasMajority reports whether the replicas for which alive is true can elect a leader, both before and after the step.

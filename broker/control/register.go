@@ -136,7 +136,7 @@ func (s *State) registerFirst(c *Register) Result {
 		ID: clusterID([]string{c.Fingerprint}), Epoch: 1,
 		Replicas: []Replica{{Replica: 1, Number: 1, Node: c.Fingerprint, Disk: c.Disk, Made: true}},
 	}
-	for _, q := range s.queues.byUID() {
+	for _, q := range s.ordered {
 		rows := cloneList(q.Status.Placement)
 		if rows == nil {
 			rows = []Replica{{Node: c.Fingerprint, Disk: c.Disk, Owner: true}}

@@ -69,5 +69,5 @@ func (s *State) replaceNode(m *Mutation, o object) Result {
 func hasReplicaOf(s *State, key string) bool {
 	placed := func(r Replica) bool { return r.Node == key }
 	return slices.ContainsFunc(s.cluster.Replicas, placed) ||
-		slices.ContainsFunc(s.queues.byUID(), func(q *Queue) bool { return slices.ContainsFunc(q.Status.Placement, placed) })
+		slices.ContainsFunc(s.ordered, func(q *Queue) bool { return slices.ContainsFunc(q.Status.Placement, placed) })
 }

@@ -31,6 +31,8 @@ type replicaMoves struct {
 const (
 	// planLifetime is after how many milliseconds a plan is made again.
 	planLifetime = 10_000
+	// planQueues is for how many queues that holds. A plan reads all queues, so one of more queues ages more slowly.
+	planQueues = 20_000
 	// moveInterval is the least time between the starts of two moves, in milliseconds. A new replica costs several
 	// flushes however small it is, so a burst of them would delay the other queues.
 	moveInterval = 70
@@ -170,7 +172,7 @@ func (m *replicaMoves) tooManyUnreachable(s *State) bool {
 // plan makes a new plan if that is due. It returns false if it has to wait for the nodes' usage.
 func (m *replicaMoves) plan(s *State) bool {
 	r := m.r
-	age := r.now - m.plannedAt
+	age := (r.now - m.plannedAt) / int64(1+len(s.queues)/planQueues)
 	due := m.plannedAt == 0 || age < 0 || age >= planLifetime ||
 		len(m.moves) == 0 && age >= r.o.Poll && (m.changes != r.changes || m.waits > 0 && age >= r.backoff(m.waits))
 	if !due {
@@ -212,8 +214,8 @@ func (m *replicaMoves) noteLackOfRoom(blocked []placement.Blocked) {
 // leader or with an unreachable target does not use the budget, because it copies nothing.
 func (m *replicaMoves) underWay(s *State) (budget placement.Budget, rebalancing bool) {
 	budget = make(placement.Budget)
-	for _, q := range s.queues {
-		if q.Status.Step == Steady || !s.nodes.hasMajority(&q.Status, m.r.rt.Reachable) {
+	for _, q := range s.queuesIn(s.index.moving) {
+		if !s.nodes.hasMajority(&q.Status, m.r.rt.Reachable) {
 			continue
 		}
 		for _, p := range q.Status.Placement {
@@ -291,7 +293,7 @@ func (m *replicaMoves) giveUpLearner(s *State) (first *Lost, next int64) {
 	if len(away) == 0 {
 		return nil, next
 	}
-	for _, q := range s.queues {
+	for _, q := range s.queuesIn(s.index.moving) {
 		if q.Status.Step != Switching || first != nil && first.UID < q.Metadata.UID {
 			continue
 		}

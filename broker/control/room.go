@@ -21,7 +21,7 @@ func (r *LeaderReconciler) withRoom(t *task, q *Queue, s *State, plan planner) (
 	}
 	bytes := usage.Bytes
 	var incoming map[uint64]int64
-	if bytes > placement.LargeBytes { // this reads every queue
+	if bytes > placement.LargeBytes {
 		incoming = r.incomingBytes(s, u)
 	}
 	lacksRoom := func(number uint64) bool { return !placement.HasRoom(u, number, bytes+incoming[number]) }
@@ -44,15 +44,16 @@ func (t *nodeTable) newReplicas(rows []Replica, want []Spot) []uint64 {
 // incomingBytes returns how much each node has to copy for its learners, and for those that are proposed.
 func (r *LeaderReconciler) incomingBytes(s *State, u *placement.Usage) map[uint64]int64 {
 	incoming := make(map[uint64]int64)
-	for _, q := range s.queues {
-		bytes := u.Queues[q.Metadata.UID].Bytes
+	for _, q := range s.queuesIn(s.index.moving) {
 		for _, p := range q.Status.Placement {
 			if p.Learner {
-				incoming[p.Number] += bytes
+				incoming[p.Number] += u.Queues[q.Metadata.UID].Bytes
 			}
 		}
-		for _, number := range r.proposed.byQueue[q.Metadata.UID] {
-			incoming[number] += bytes
+	}
+	for uid, numbers := range r.proposed.byQueue {
+		for _, number := range numbers {
+			incoming[number] += u.Queues[uid].Bytes
 		}
 	}
 	return incoming

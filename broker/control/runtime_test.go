@@ -56,7 +56,7 @@ func (n *node) start(t *testing.T, o Options) {
 
 // placeAll places every unplaced queue on this node, which then stops leading the control group.
 func (n *node) placeAll() {
-	for _, q := range n.s.queues.byUID() {
+	for _, q := range n.s.ordered {
 		n.place(q.Metadata.Name)
 	}
 	n.r.Follow()

@@ -124,10 +124,19 @@ func (m *Mutation) readBy(d *decoder) {
 
 // writeSetters adds a uid and a client's name for each resource that has Status.SetBy, in order of uid.
 func (s *State) writeSetters(add func([]byte)) {
-	for _, uid := range slices.Sorted(maps.Keys(s.names)) {
-		if o := s.objectOf(uid); o.status != nil && o.status.SetBy != "" {
-			add(appendText(varint.Append(nil, uid), o.status.SetBy))
+	setters := make(map[uint64]string)
+	for _, q := range s.ordered {
+		if q.Status.SetBy != "" {
+			setters[q.Metadata.UID] = q.Status.SetBy
 		}
+	}
+	for _, c := range s.connectors {
+		if c.Status.SetBy != "" {
+			setters[c.Metadata.UID] = c.Status.SetBy
+		}
+	}
+	for _, uid := range slices.Sorted(maps.Keys(setters)) {
+		add(appendText(varint.Append(nil, uid), setters[uid]))
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 
+	"weida/internal/lists"
 	"weida/internal/varint"
 )
 
@@ -20,37 +21,50 @@ const (
 )
 
 // Snapshot encodes the whole registry. The same state gives the same bytes.
-func (s *State) Snapshot() []byte { return s.withDeclaredSpecs().encode() }
+func (s *State) Snapshot() []byte { return s.Snapshotter()() }
 
-func (s *State) encode() []byte {
-	b := []byte{unraisedSnapshotVersion}
+// Snapshotter returns a function that gives the Snapshot of the registry as it is now. The function needs no lock, and
+// does most of the work for the queues.
+func (s *State) Snapshotter() func() []byte { return s.withDeclaredSpecs().encoder() }
+
+// encoder copies the queues, and encodes everything else at once.
+func (s *State) encoder() func() []byte {
+	head := []byte{unraisedSnapshotVersion}
 	if s.ClusterVersion() > FirstClusterVersion {
-		b = varint.Append([]byte{snapshotVersion}, uint64(s.clusterVersion))
+		head = varint.Append([]byte{snapshotVersion}, uint64(s.clusterVersion))
 	}
-	b = binary.AppendUvarint(b, s.version)
-	b = appendCluster(b, &s.cluster)
-	b = binary.AppendUvarint(b, uint64(s.nodes.len()))
+	head = binary.AppendUvarint(head, s.version)
+	head = appendCluster(head, &s.cluster)
+	head = binary.AppendUvarint(head, uint64(s.nodes.len()))
 	for _, name := range slices.Sorted(maps.Keys(s.nodes.byName)) {
-		b = appendNode(b, s.nodes.byName[name])
+		head = appendNode(head, s.nodes.byName[name])
 	}
-	b = binary.AppendUvarint(b, uint64(len(s.queues)))
-	for _, name := range slices.Sorted(maps.Keys(s.queues)) {
-		q := s.queues[name]
-		b = appendStatus(appendQueueSpec(appendMetadata(b, &q.Metadata), &q.Spec), &q.Status)
-	}
-	b = binary.AppendUvarint(b, uint64(len(s.connectors)))
+	afterQueues := binary.AppendUvarint(nil, uint64(len(s.connectors)))
 	for _, name := range slices.Sorted(maps.Keys(s.connectors)) {
 		c := s.connectors[name]
-		b = appendStatus(appendConnectorSpec(appendMetadata(b, &c.Metadata), &c.Spec), &c.Status)
+		afterQueues = appendStatus(appendConnectorSpec(appendMetadata(afterQueues, &c.Metadata), &c.Spec), &c.Status)
 	}
-	b = s.placements.retired.append(b)
+	afterQueues = s.placements.retired.append(afterQueues)
 	if s.ClusterVersion() >= OperationsVersion {
-		b = s.clients.append(b, s.ClusterVersion())
+		afterQueues = s.clients.append(afterQueues, s.ClusterVersion())
 	}
-	if s.ClusterVersion() >= DeliveryVersion {
-		b = s.queues.appendPolicies(b)
+	frozen := &State{clusterVersion: s.clusterVersion}
+	frozen.ordered = lists.Map(s.ordered, func(q *Queue) *Queue { return new(q.clone()) })
+	fields := lists.Map(s.otherExtensions(), extensionField.recorded)
+	return func() []byte {
+		queues := slices.Clone(frozen.ordered)
+		sortByName(queues)
+		b := append(make([]byte, 0, len(queues)*queueSizeUsual), head...)
+		b = binary.AppendUvarint(b, uint64(len(queues)))
+		for _, q := range queues {
+			b = appendStatus(appendQueueSpec(appendMetadata(b, &q.Metadata), &q.Spec), &q.Status)
+		}
+		b = append(b, afterQueues...)
+		if frozen.ClusterVersion() >= DeliveryVersion {
+			b = appendPolicies(b, queues)
+		}
+		return appendExtensions(b, slices.Concat(fields, frozen.queueExtensions()))
 	}
-	return appendExtensions(b, s.extensions())
 }
 
 // Restore decodes a snapshot. It refuses states that no log can produce, and allocates no more than the input's length
@@ -59,6 +73,7 @@ func Restore(b []byte) (*State, error) {
 	s, err := decodeState(b)
 	if err == nil {
 		s.restorePolicies()
+		s.reindexAll()
 	}
 	return s, err
 }
@@ -66,14 +81,15 @@ func Restore(b []byte) (*State, error) {
 // Copier returns a function that makes a copy of the registry as it is now, without its history. The function needs no
 // lock. Unlike Restore, it does not compute the effective specs again.
 func (s *State) Copier() func() *State {
-	b, declared, policies := s.encode(), maps.Clone(s.declared), s.policies
+	encode, declared, policies := s.encoder(), maps.Clone(s.declared), s.policies
 	return func() *State {
-		copied, err := decodeState(b)
+		copied, err := decodeState(encode())
 		if err != nil {
 			panic("bug: control: the registry cannot decode itself: " + err.Error())
 		}
 		copied.declared = maps.Clone(declared)
 		copied.policies = policies
+		copied.reindexAll()
 		return copied
 	}
 }
@@ -151,10 +167,12 @@ func (d *decoder) resources(s *State, version byte) {
 		q := &Queue{Kind: KindQueue, Metadata: d.metadata(), Spec: d.queueSpec(), Status: status()}
 		if d.Err == nil {
 			d.check(s, KindQueue, &q.Metadata, &q.Status, last, queueFlaw(&q.Spec))
+			s.nodes.shareTexts(q.Status.Placement)
 			s.put(q.object())
 		}
 		last = q.Metadata.Name
 	}
+	slices.SortFunc(s.ordered, compareUIDs)
 	last = ""
 	for range d.count(connectorSizeMin) {
 		c := &Connector{Kind: KindConnector, Metadata: d.metadata(), Spec: d.connectorSpec(), Status: status()}
@@ -164,6 +182,17 @@ func (d *decoder) resources(s *State, version byte) {
 			s.placements.loads.count(c.object(), 1)
 		}
 		last = c.Metadata.Name
+	}
+}
+
+// shareTexts saves memory: it replaces the texts of decoded replicas by the equal ones of their nodes.
+func (t *nodeTable) shareTexts(rows []Replica) {
+	for i := range rows {
+		r := &rows[i]
+		if n := t.get(r.Number); n != nil && r.Node == n.Spec.Fingerprint && r.Disk == n.Status.Disk {
+			r.Node = n.Spec.Fingerprint
+			r.Disk = n.Status.Disk
+		}
 	}
 }
 
@@ -211,6 +240,9 @@ const (
 	queueSizeMin     = 7 + 8 + 5
 	connectorSizeMin = 7 + 7 + 5
 )
+
+// queueSizeUsual is about the bytes of a queue with three replicas.
+const queueSizeUsual = 512
 
 // check refuses a resource that no log can produce. It ignores limits that may differ between builds, so that existing
 // resources survive a stricter limit.

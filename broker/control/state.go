@@ -46,9 +46,14 @@ type State struct {
 
 	// These are derived, and not in snapshots.
 	names       map[uint64]named // every queue, connector and node by uid
+	ordered     []*Queue         // all queues, in order of uid
+	index       index
+	usage       quotaUsage
 	deadLetters deadLetterIndex
 	policies    policySet
 	history     history
+
+	isTrial bool // see TryQueue; the clients and the routes must not change
 }
 
 type named struct {
@@ -115,12 +120,16 @@ func (s *State) AllQueues() []Queue { return s.QueuesWhere(func(*Queue) bool { r
 // QueuesWhere returns copies of the queues that match, in order of name. matches must not change or keep a queue.
 func (s *State) QueuesWhere(matches func(*Queue) bool) []Queue {
 	var found []*Queue
-	for _, q := range s.queues {
+	for _, q := range s.ordered {
 		if matches(q) {
 			found = append(found, q)
 		}
 	}
-	slices.SortFunc(found, func(a, b *Queue) int { return strings.Compare(a.Metadata.Name, b.Metadata.Name) })
+	return copiesByName(found)
+}
+
+func copiesByName(found []*Queue) []Queue {
+	sortByName(found)
 	list := make([]Queue, len(found))
 	for i, q := range found {
 		list[i] = q.clone()
@@ -147,7 +156,7 @@ func (s *State) Apply(index uint64, c Command) Result {
 	}
 	s.version, s.history.index = index, index
 	res := s.apply(c)
-	s.history.end()
+	s.endEntry()
 	return res
 }
 
@@ -196,7 +205,7 @@ func (s *State) apply(c Command) Result {
 			res.Exchange = s.exchanges.bind(replaced, s.limits().Bindings, s.queues, &s.clients, h).Exchange
 		}
 		if res.Changed && !c.Bind.Remove {
-			s.reviewDefaultRoutes(s.queues.behind(c.Bind.Bindings), &res)
+			s.reviewDefaultRoutes(s.behind(c.Bind.Bindings), &res)
 		}
 		return res
 	case c.SetPlacement != nil:
@@ -254,6 +263,7 @@ func (s *State) put(o object) {
 	switch {
 	case o.queue != nil:
 		insert(&s.queues, o.meta.Name, o.queue)
+		s.ordered = append(s.ordered, o.queue) // a new queue has the highest uid, and a decoder sorts the list
 		s.deadLetters.add(o.queue)
 	case o.connector != nil:
 		insert(&s.connectors, o.meta.Name, o.connector)
@@ -368,16 +378,18 @@ func (c *Connector) clone() Connector {
 // queueTable holds the queues by name.
 type queueTable map[string]*Queue
 
-func (t queueTable) byUID() []*Queue {
-	return slices.SortedFunc(maps.Values(t), func(a, b *Queue) int {
-		return cmp.Compare(a.Metadata.UID, b.Metadata.UID)
-	})
+func compareUIDs(a, b *Queue) int { return cmp.Compare(a.Metadata.UID, b.Metadata.UID) }
+
+func sortByName(list []*Queue) {
+	slices.SortFunc(list, func(a, b *Queue) int { return strings.Compare(a.Metadata.Name, b.Metadata.Name) })
 }
 
-// specs yields each queue's encoded uid and its spec, in order of uid.
-func (t queueTable) specs(yield func([]byte, *QueueSpec) bool) {
-	for _, q := range t.byUID() {
-		if !yield(varint.Append(nil, q.Metadata.UID), &q.Spec) {
+// queueSpecs yields each queue's encoded uid and its spec, in order of uid. The next queue overwrites the bytes.
+func (s *State) queueSpecs(yield func([]byte, *QueueSpec) bool) {
+	var key []byte
+	for _, q := range s.ordered {
+		key = varint.Append(key[:0], q.Metadata.UID)
+		if !yield(key, &q.Spec) {
 			return
 		}
 	}

@@ -381,7 +381,7 @@ func (d *decoder) takenDefaults() *TakenDefaults {
 
 // writeTakenDefaults adds a uid and the Status.Defaults of each queue that has that, in order of uid.
 func (s *State) writeTakenDefaults(add func([]byte)) {
-	for _, q := range s.queues.byUID() {
+	for _, q := range s.ordered {
 		if t := q.Status.Defaults; t != nil {
 			add(t.append(varint.Append(nil, q.Metadata.UID)))
 		}

@@ -20,7 +20,7 @@ func (s *State) noteUpgrade(to uint32) {
 	if s.clusterVersion < feature.DeclaredArguments && to >= feature.DeclaredArguments && len(s.queues) > 0 {
 		s.version11At = s.version
 	}
-	if s.clusterVersion < feature.DelayQueues && to >= feature.DelayQueues && s.hasDelayedExchange() {
+	if s.clusterVersion < feature.DelayQueues && to >= feature.DelayQueues && len(s.index.delayedExchanges) > 0 {
 		s.delayQueuesAt = s.version
 	}
 }
@@ -39,15 +39,6 @@ func (s *State) readVersion11At(d *decoder) {
 	if s.version11At == 0 {
 		d.Fail("the index is 0")
 	}
-}
-
-func (s *State) hasDelayedExchange() bool {
-	for _, e := range s.exchanges.byName {
-		if e.Spec.Delayed {
-			return true
-		}
-	}
-	return false
 }
 
 // PredatesDelayQueues reports whether the exchange or the queue with a uid has existed while delayed exchanges routed

@@ -147,6 +147,7 @@ func (s *State) raise(c *Raise) Result {
 			res.otherQueues = &changed
 		}
 		s.narrowClients()
+		s.reindexAll()
 	}
 	return res
 }

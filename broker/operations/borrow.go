@@ -26,12 +26,16 @@ var lendRegistry = nodeFunc("lendRegistry",
 		if l.Current = o.cluster.CatchUp(ctx); !l.Current {
 			return l, nil
 		}
+		var encode func() []byte
 		o.registry.Read(func(s *control.State) {
 			o.loanEnds.Store(new(time.Now().Add(exchange.RoutesAge)))
 			if s.Version() > version {
-				l.Snapshot = s.Snapshot()
+				encode = s.Snapshotter()
 			}
 		})
+		if encode != nil {
+			l.Snapshot = encode()
+		}
 		return l, nil
 	})
 

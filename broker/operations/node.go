@@ -133,6 +133,12 @@ func (o *Node) JoinSettings() status.JoinSettings { return o.c.JoinSettings() }
 // Registry implements admin.Node.
 func (o *Node) Registry() status.Registry { return o.withQuotaBytes(o.registry.Copy()) }
 
+// RegistryOfName implements admin.Node.
+func (o *Node) RegistryOfName(name string) (reg status.Registry) {
+	o.registry.Read(func(s *control.State) { reg = status.RegistryOfName(s, name) })
+	return reg
+}
+
 // Moved implements admin.Node.
 func (o *Node) Moved() <-chan struct{} { return o.registry.Changed() }
 

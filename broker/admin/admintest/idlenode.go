@@ -24,6 +24,9 @@ func (IdleNode) Try(control.Mutation) control.Result { return control.Result{} }
 
 func (IdleNode) Registry() status.Registry { return status.Registry{} }
 
+// RegistryOfName implements admin.Node.
+func (IdleNode) RegistryOfName(string) status.Registry { return status.Registry{} }
+
 func (IdleNode) Changes(uint64, int) status.Changes { return status.Changes{} }
 
 func (IdleNode) Moved() <-chan struct{} { return nil }

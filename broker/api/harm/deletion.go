@@ -198,13 +198,13 @@ func (s sender) loses(part string) string {
 }
 
 func (r *removal) sendersTo(exchange string) (list []sender) {
-	for _, e := range r.State.Exchanges() {
-		if !r.deleted[e.Metadata.UID] && e.Spec.AlternateExchange == exchange {
+	for _, e := range r.State.ExchangesWithAlternate(exchange) {
+		if !r.deleted[e.Metadata.UID] {
 			list = append(list, sender{routing.End{Name: e.Metadata.Name, Exchange: true}, "alternate exchange"})
 		}
 	}
-	for _, q := range r.State.Queues() {
-		if q.Spec.Delivery.DeadLetterExchange == exchange && q.Metadata.DeletionTimestamp == 0 {
+	for _, q := range r.State.QueuesWithDeadLetterExchange(exchange) {
+		if q.Metadata.DeletionTimestamp == 0 {
 			list = append(list, sender{routing.End{Name: q.Metadata.Name}, "dead-letter exchange"})
 		}
 	}

@@ -29,7 +29,7 @@ type Facts struct {
 	// Sees reports whether the user may learn the name of a queue or an exchange.
 	Sees func(routing.End) bool
 
-	sources func() map[string][]control.Queue // sourcesByExchange, computed once
+	sourcesByKey func() map[string][]control.Queue // computed once
 }
 
 // Verdict is what a change costs.
@@ -48,7 +48,7 @@ func (v Verdict) Sentences() (all []string) {
 
 // Judge returns what a change would cost. It changes nothing.
 func Judge(c Change, f Facts) Verdict {
-	f.sources = sync.OnceValue(func() map[string][]control.Queue { return sourcesByExchange(f.State) })
+	f.sourcesByKey = sync.OnceValue(func() map[string][]control.Queue { return sourcesByKey(f.State) })
 	j := &judge{Facts: f}
 	switch {
 	case c.Mutation != nil:

@@ -7,17 +7,6 @@ import (
 
 // A confirmed message can wait for a queue in another place: as a dead letter in its source, or in a delayed exchange.
 
-// sourcesByExchange returns the queues with a dead-letter exchange, by its name.
-func sourcesByExchange(s *control.State) map[string][]control.Queue {
-	sources := make(map[string][]control.Queue)
-	for _, q := range s.Queues() {
-		if exchange := q.Spec.Delivery.DeadLetterExchange; exchange != "" && !q.Spec.Delays {
-			sources[exchange] = append(sources[exchange], q)
-		}
-	}
-	return sources
-}
-
 // waitingFor returns at most how many messages wait elsewhere for a queue, which need not exist. A queue whose leader
 // gives no count adds none.
 func (j *judge) waitingFor(q *control.Queue) (messages uint64) {
@@ -38,20 +27,30 @@ func (j *judge) waitingFor(q *control.Queue) (messages uint64) {
 		if delays, exists := j.State.DelayQueue(exchange); exists {
 			count(delays)
 		}
-		for _, source := range j.sources()[exchange] {
+		for _, source := range j.State.QueuesWithDeadLetterExchange(exchange) {
 			count(source)
 		}
 	}
-	for _, sources := range j.sources() {
-		if prefix, byKey := sources[0].Spec.Delivery.DefaultExchangePrefix(); byKey {
-			for _, source := range sources {
-				if key, _ := source.Spec.Delivery.DeadLetterKey(); prefix+key == q.Metadata.Name {
-					count(source)
-				}
-			}
-		}
+	for _, source := range j.sourcesByKey()[q.Metadata.Name] {
+		count(source)
 	}
 	return messages
+}
+
+// sourcesByKey returns the queues whose dead letters pass a default exchange, by the name that their key gives.
+func sourcesByKey(s *control.State) map[string][]control.Queue {
+	sources := make(map[string][]control.Queue)
+	for _, exchange := range s.DeadLetterExchanges() {
+		prefix, byKey := control.DeliveryPolicy{DeadLetterExchange: exchange}.DefaultExchangePrefix()
+		if !byKey {
+			continue
+		}
+		for _, q := range s.QueuesWithDeadLetterExchange(exchange) {
+			key, _ := q.Spec.Delivery.DeadLetterKey()
+			sources[prefix+key] = append(sources[prefix+key], q)
+		}
+	}
+	return sources
 }
 
 // arrivals judges a limit that drops the messages which wait elsewhere for a queue. A new queue has only a name.

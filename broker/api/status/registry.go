@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"weida/broker/control"
+	"weida/broker/wire/routing"
 )
 
 // Registry is a copy of all resources, sorted by name. Version is the control log's last applied index.
@@ -30,16 +31,33 @@ type Registry struct {
 	Definitions []control.Definition
 }
 
-// RegistryOf copies a state. It takes the clients as a list, which copies can share while no client changes.
-func RegistryOf(s *control.State, clients []control.Client) Registry {
+// RegistryWith copies a state. It takes the long lists, which copies can share or leave out.
+func RegistryWith(s *control.State, clients []control.Client, queues []control.Queue, exchanges []control.Exchange,
+) Registry {
 	r := Registry{
 		Version: s.Version(), ClusterVersion: s.ClusterVersion(), Placement: s.PlacementPolicy(), Restoring: s.Restoring(),
-		Nodes: s.Nodes(), Queues: s.AllQueues(), Connectors: s.Connectors(), Clients: clients, Exchanges: s.Exchanges(),
+		Nodes: s.Nodes(), Queues: queues, Connectors: s.Connectors(), Clients: clients, Exchanges: exchanges,
 		QueueDefaults: s.QueueDefaults(), Quotas: countedQuotas(s), Issuers: s.Issuers(), Definitions: s.Definitions(),
 	}
 	slices.SortFunc(r.Nodes, func(a, b control.Node) int { return cmp.Compare(a.Metadata.Name, b.Metadata.Name) })
 	r.Stopped = StoppedBindingsOf(s, r.Exchanges)
 	return r
+}
+
+// RegistryOfName copies a state without its clients. Of the queues and exchanges it has only those with a name, and the
+// queue of a delayed exchange with that name.
+func RegistryOfName(s *control.State, name string) Registry {
+	var queues []control.Queue
+	for _, queue := range slices.Sorted(slices.Values([]string{name, routing.DelayQueue(name)})) {
+		if q, ok := s.Queue(queue); ok {
+			queues = append(queues, q)
+		}
+	}
+	var exchanges []control.Exchange
+	if e, ok := s.Exchange(name); ok {
+		exchanges = append(exchanges, e)
+	}
+	return RegistryWith(s, nil, queues, exchanges)
 }
 
 // Change is the creation, modification or deletion of one resource.

@@ -13,6 +13,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"slices"
 	"sync"
@@ -43,6 +44,8 @@ type Registry struct {
 	started        time.Time
 	allowed        chan struct{} // closed by AllowChanges
 
+	copied lastCopy
+
 	// Set by Connect; nil on a node without seeds.
 	forward Forwarder
 	observe func(*control.State)
@@ -61,7 +64,6 @@ type Registry struct {
 	raisedAt   raftstore.Index // the entry that set the cluster version
 	unreported []appliedEntry  // not yet passed to the reconciler
 	observed   uint64          // the version of state that observe saw last
-	copied     status.Registry // cache of Copy
 	halted     error
 	stale      chan struct{} // see Stale
 
@@ -233,11 +235,22 @@ func (r *Registry) Stale() <-chan struct{} {
 	return r.stale
 }
 
-// Snapshot implements raftstore.Machine. The state is small, so it is encoded at once.
+// Snapshot implements raftstore.Machine.
 func (r *Registry) Snapshot() raftstore.BodySource {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return raftstore.PlainSnapshot(r.state.Snapshot())
+	return lateSnapshot{encode: sync.OnceValue(r.state.Snapshotter())}
+}
+
+// lateSnapshot is encoded by the worker that writes it, because many queues would hold up the shard.
+type lateSnapshot struct {
+	raftstore.PlainSnapshot // is empty, and says that there are no bodies
+	encode                  func() []byte
+}
+
+// WriteTo implements raftstore.Source.
+func (s lateSnapshot) WriteTo(w io.Writer) (int64, error) {
+	return raftstore.PlainSnapshot(s.encode()).WriteTo(w)
 }
 
 // Restore implements raftstore.Machine.
@@ -472,14 +485,11 @@ func (r *Registry) QueueOf(uid uint64) (control.Queue, bool) {
 	return r.state.QueueOf(uid)
 }
 
-// Copy returns all resources, sorted by name. The result is shared and must not be changed.
-func (r *Registry) Copy() status.Registry {
+// Nodes returns the nodes, as control.State.Nodes does.
+func (r *Registry) Nodes() []control.Node {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.copied.Version != r.state.Version() {
-		r.copied = status.RegistryOf(r.state, r.clientsLocked())
-	}
-	return r.copied
+	return r.state.Nodes()
 }
 
 // Clients returns the clients of Copy. Its cost does not depend on the queues.
@@ -498,12 +508,16 @@ func (r *Registry) clientsLocked() []control.Client {
 	return r.clients
 }
 
-// Try returns the result that a mutation would have. It applies the mutation to a copy of the state.
-func (r *Registry) Try(m control.Mutation) control.Result {
-	return r.TryCommand(control.Command{Mutation: &m})
+// Try returns the result that a mutation would have.
+func (r *Registry) Try(m control.Mutation) (res control.Result) {
+	if m.Kind != control.KindQueue {
+		return r.TryCommand(control.Command{Mutation: &m})
+	}
+	r.Read(func(s *control.State) { res = s.TryQueue(&m) })
+	return res
 }
 
-// TryCommand is Try for any command.
+// TryCommand is Try for any command. It applies the command to a copy of the whole state.
 func (r *Registry) TryCommand(c control.Command) control.Result {
 	var makeCopy func() *control.State
 	r.Read(func(s *control.State) { makeCopy = s.Copier() })

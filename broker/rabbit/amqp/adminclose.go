@@ -137,10 +137,8 @@ func (c *connection) use() ConnectionUse {
 	}
 	owner := c.owner()
 	c.server.declarer.Read(func(state *control.State) {
-		for _, q := range state.Queues() {
-			if q.Spec.Lifetime.Exclusive == owner {
-				use.Exclusive = append(use.Exclusive, q.Metadata.Name)
-			}
+		for _, q := range state.ExclusiveQueues(func(q *control.Queue) bool { return q.Spec.Lifetime.Exclusive == owner }) {
+			use.Exclusive = append(use.Exclusive, q.Metadata.Name)
 		}
 	})
 	return use

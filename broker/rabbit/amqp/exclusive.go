@@ -80,7 +80,7 @@ func (s *Server) sweepExclusive() {
 		}
 		s.declarer.Read(func(state *control.State) {
 			if state.Version() != version {
-				queues, version = state.QueuesWhere(isOwn), state.Version()
+				queues, version = state.ExclusiveQueues(isOwn), state.Version()
 			}
 		})
 		if orphans := s.orphansOf(queues); len(orphans) > 0 && s.declarer.CatchUp(s.ctx) {

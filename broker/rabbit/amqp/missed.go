@@ -33,7 +33,7 @@ func (s *Server) watchCopyNotes() {
 		s.declarer.Read(func(state *control.State) {
 			missed, ages = overdueNotes(state, ages)
 			if cutOff > 0 && cutOff%missedRounds == 0 {
-				missed = state.Queues()
+				missed = state.ExclusiveQueues(func(*control.Queue) bool { return true })
 			}
 		})
 		for i := range missed {

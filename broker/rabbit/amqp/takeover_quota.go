@@ -50,13 +50,16 @@ func (c *connection) freePlace(ctx context.Context, name string, absent *[]strin
 func (c *connection) placeHolders(name string, absent []string) (list []control.Queue) {
 	var quotas []control.Quota
 	var queues []control.Queue
-	c.server.declarer.Read(func(state *control.State) { quotas, queues = state.Quotas(), state.Queues() })
+	c.server.declarer.Read(func(state *control.State) {
+		quotas = state.Quotas()
+		queues = state.ExclusiveQueues(func(q *control.Queue) bool { return !declare.IsDeleting(q) })
+	})
 	who, seen := c.principal(), map[string]bool{c.owner().Node: true}
 	for _, q := range queues {
 		node := q.Spec.Lifetime.Exclusive.Node
 		shares := func(k control.Quota) bool { return k.Spec.Covers(name) && k.Spec.Covers(q.Metadata.Name) }
-		if q.Spec.IsExclusive() && !seen[node] && !declare.IsDeleting(&q) && slices.ContainsFunc(quotas, shares) &&
-			who.May(access.Admin, q.Metadata.Name) && !slices.Contains(absent, node) {
+		if !seen[node] && slices.ContainsFunc(quotas, shares) && who.May(access.Admin, q.Metadata.Name) &&
+			!slices.Contains(absent, node) {
 			seen[node] = true
 			list = append(list, q)
 		}

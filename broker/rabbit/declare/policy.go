@@ -140,14 +140,13 @@ func (d *Declarer) awaitSpecs(ctx context.Context, since uint64) {
 	ctx, cancel := context.WithTimeout(ctx, CountTimeout)
 	defer cancel()
 	var queues []control.Queue
-	d.Read(func(state *control.State) { queues = state.Queues() })
+	changed := func(q *control.Queue) bool { return q.Metadata.ResourceVersion > since && !q.Spec.Delays }
+	d.Read(func(state *control.State) { queues = state.QueuesWhere(changed) })
 	for _, q := range queues {
-		if q.Metadata.ResourceVersion > since {
-			d.Await(ctx, func(state *control.State) bool {
-				now, exists := state.QueueOf(q.Metadata.UID)
-				return !exists || IsDeleting(&now) || now.Status.ObservedGeneration >= q.Metadata.Generation
-			})
-		}
+		d.Await(ctx, func(state *control.State) bool {
+			now, exists := state.QueueOf(q.Metadata.UID)
+			return !exists || IsDeleting(&now) || now.Status.ObservedGeneration >= q.Metadata.Generation
+		})
 	}
 }
 
