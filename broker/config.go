@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"weida/broker/api/status"
+	"weida/broker/cluster/dormant"
 	"weida/broker/connector/driver"
 	"weida/broker/control"
 	"weida/broker/endpoint"
@@ -112,6 +113,9 @@ type Config struct {
 	// ScrubEvery is the least time between the starts of two scrub passes. If it is zero, it is 300 times the time
 	// that the stored bytes take at ScrubBytes, but between half a minute and a day.
 	ScrubEvery time.Duration
+	// CloseIdleAfter is how long a queue has to be unused before its replicas close. If it is zero, that is two minutes,
+	// and a node with fewer than 500 replicas closes none.
+	CloseIdleAfter time.Duration
 	// WatermarkDir is the directory, on a tmpfs, of the file that proves after a crash of the process that written
 	// queues lost nothing. It is WatermarkDirDefault if empty. With WatermarkDirOff, or if the directory is unusable,
 	// they recover from such a crash as from a power cut.
@@ -171,6 +175,9 @@ func (c *Config) setDefaults() (err error) {
 	if d := c.FlushInterval; d < 0 || d > flushIntervalMax || d%tickTime != 0 {
 		return fmt.Errorf("flushInterval: %v is not a multiple of %v between %v and %v; nothing was started or changed",
 			d, tickTime, tickTime, flushIntervalMax)
+	}
+	if d := c.CloseIdleAfter; d != 0 && d < dormant.CrowdedCloseAfter {
+		return fmt.Errorf("closeIdleAfter: %v is below %v; nothing was started or changed", d, dormant.CrowdedCloseAfter)
 	}
 	if err := c.Kafka.check(); err != nil {
 		return err

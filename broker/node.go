@@ -106,7 +106,8 @@ func (n *Node) open() (err error) {
 		Listen: n.listen, Client: n.clientOptions, Observe: n.latency.Record, Zone: c.Zone, WallClock: c.test.WallClock,
 		Volatile: c.refusedAsVolatile, Hold: c.holds(), FirstEntries: c.test.FirstEntries,
 		DormantFrom: c.test.DormantFrom, ScrubBytes: c.ScrubBytes, ScrubEvery: c.ScrubEvery,
-		OthersWentOn: func() bool { return n.ops.OthersWentOn() },
+		OpenMax: c.test.OpenMax, CloseIdleAfter: c.CloseIdleAfter,
+		Opened:       func(uid uint64) { n.ops.ReplicaOpened(uid) },
 		DrainClients: func(node uint64) bool { return n.ops.DrainClientsOf(node) },
 		Usage:        func() *placement.Usage { return n.ops.Usage() },
 		Producers: func(ctx context.Context, uid uint64) (map[string]driver.Progress, error) {

@@ -44,10 +44,10 @@ type Host struct {
 
 	mu sync.RWMutex
 	// guarded by mu
-	groups   map[GroupID]shardGroup     // nil while a group is being opened
-	preVotes map[GroupID]inboundMessage // see keepPreVote
-	started  bool
-	stopping bool
+	groups    map[GroupID]shardGroup     // nil while a group is being opened
+	campaigns map[GroupID]inboundMessage // see keepCampaign
+	started   bool
+	stopping  bool
 	// closeErrs holds the errors of logs that failed to close and have not been opened since.
 	closeErrs map[GroupID]error
 
@@ -58,7 +58,7 @@ type Host struct {
 // NewHost returns a host without groups. It starts no goroutine.
 func NewHost(o HostOptions) *Host {
 	h := &Host{o: o.withDefaults(), groups: make(map[GroupID]shardGroup), stop: make(chan struct{})}
-	h.preVotes = make(map[GroupID]inboundMessage)
+	h.campaigns = make(map[GroupID]inboundMessage)
 	h.pool.Limit, h.disk.poller.Limit, h.disk.host = h.o.JobWorkers, 1, h
 	if space, err := h.o.Store.Space(); err == nil { // a size of 0 would read as no limit until the first poll
 		h.disk.space = space
@@ -157,7 +157,7 @@ func (h *Host) Stop() error {
 func (h *Host) openGroup(id GroupID, open func() (Group, error)) (g Group, err error) {
 	if err = h.reserve(id); err == nil {
 		if g, err = open(); err == nil {
-			h.passPreVote(id)
+			h.passCampaign(id)
 			return g, nil
 		}
 		h.forget(id, nil)
@@ -217,7 +217,7 @@ func (h *Host) forget(g GroupID, closeErr error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	delete(h.groups, g)
-	delete(h.preVotes, g)
+	delete(h.campaigns, g)
 	if closeErr != nil {
 		if h.closeErrs == nil {
 			h.closeErrs = make(map[GroupID]error)
@@ -332,6 +332,17 @@ func (h *Host) Expedite(g GroupID) {
 		r.handle.enqueue()
 	}
 }
+
+// StopQuietly is called before Group.Stop, if the node will open the group again when it is wanted. A leader that is
+// still quiescent then starts no election. Its followers stay quiescent until it campaigns again, or its node is gone.
+func (h *Host) StopQuietly(g GroupID) {
+	if r, _ := h.served(g); r != nil {
+		r.stopsQuietly.Store(true)
+	}
+}
+
+// Epoch returns whether a node is up, and a number that rises whenever it comes or goes.
+func (h *Host) Epoch(n NodeID) (epoch uint64, up bool) { return h.epochOf(n) }
 
 // Stopping reports whether a node that is up has called HandOver.
 func (h *Host) Stopping(n NodeID) bool { return h.DiskOf(n)&base.NodeStopping != 0 }

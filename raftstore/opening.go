@@ -43,26 +43,26 @@ func (h *Host) want(g GroupID) bool {
 	return h.o.Wanted != nil && h.o.Wanted(g)
 }
 
-// keepPreVote keeps a frame for a group that is about to open, if it is a pre-vote. The candidate would repeat it only
-// after preVoteTicks, and a client may be waiting.
-func (h *Host) keepPreVote(from NodeID, epoch uint64, f Frame) {
+// keepCampaign keeps a frame for a group that is about to open, if it is a pre-vote or a request to campaign. The sender
+// would repeat it only after a tick or two, and a client may be waiting.
+func (h *Host) keepCampaign(from NodeID, epoch uint64, f Frame) {
 	in := inboundMessage{from: from, epoch: epoch}
-	if in.parse(f.Data) != nil || in.m.GetType() != raftpb.MsgPreVote {
+	if in.parse(f.Data) != nil || in.m == nil || (in.m.GetType() != raftpb.MsgPreVote && !isCampaignRequest(in.m)) {
 		return
 	}
 	h.mu.Lock()
-	h.preVotes[f.Group] = in
+	h.campaigns[f.Group] = in
 	h.mu.Unlock()
-	h.passPreVote(f.Group) // the group may have opened meanwhile
+	h.passCampaign(f.Group) // the group may have opened meanwhile
 }
 
-// passPreVote gives an open replica the pre-vote that was kept for it.
-func (h *Host) passPreVote(g GroupID) {
+// passCampaign gives an open replica the message that was kept for it.
+func (h *Host) passCampaign(g GroupID) {
 	h.mu.Lock()
-	in, kept := h.preVotes[g]
+	in, kept := h.campaigns[g]
 	r, open := h.groups[g].(*replica)
 	if open {
-		delete(h.preVotes, g)
+		delete(h.campaigns, g)
 	}
 	h.mu.Unlock()
 	if kept && open && r.received.put(in) {

@@ -156,7 +156,7 @@ func (h *Host) ReceiveRaft(from NodeID, frames []Frame) (refused []Refusal) {
 		r, known := h.served(f.Group)
 		if r == nil {
 			if _, data, _ := codec.CutHistory(f.Data); !codec.IsNotice(data) && !codec.IsStateHash(data) && h.want(f.Group) {
-				h.keepPreVote(from, epoch, f)
+				h.keepCampaign(from, epoch, f)
 			} else if !known {
 				refused = append(refused, h.refusal(f.Group))
 			}

@@ -26,13 +26,14 @@ type replica struct {
 	rid ReplicaID
 
 	// used by any goroutine
-	received    receiveQueue
-	bodies      bodyReplicator
-	reads       readIndex
-	lead        leadership
-	expedited   atomic.Bool      // Host.Expedite was called, and the shard has not seen it
-	requested   *Change          // accepted by Reconfigure and not yet proposed; guarded by published.mu
-	replication replicationState // guarded by published.mu
+	received     receiveQueue
+	bodies       bodyReplicator
+	reads        readIndex
+	lead         leadership
+	expedited    atomic.Bool      // Host.Expedite was called, and the shard has not seen it
+	stopsQuietly atomic.Bool      // Host.StopQuietly was called
+	requested    *Change          // accepted by Reconfigure and not yet proposed; guarded by published.mu
+	replication  replicationState // guarded by published.mu
 
 	// owned by the shard goroutine
 	raft       raftNode

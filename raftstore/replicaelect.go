@@ -114,6 +114,10 @@ func (r *replica) receiveCandidate(from NodeID, m *raftpb.Message) {
 		return
 	}
 	term, vote := r.raft.term, r.writer.hard.want.Vote
+	if ReplicaID(m.GetFrom()) == r.raft.leader() && Term(m.GetTerm()) > term {
+		r.raft.forgetLeader() // it was closed, and has opened again
+		r.ready()
+	}
 	r.raft.step(m)
 	r.ready()
 	electing, candidate := r.updateElection(), Member{Replica: ReplicaID(m.GetFrom()), Node: from}

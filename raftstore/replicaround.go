@@ -131,7 +131,9 @@ func (r *replica) writeAll(p *plan, budget int) (cost int) {
 
 // stopWriting ends the work of a replica that has halted or is stopping.
 func (r *replica) stopWriting(why error) {
-	r.sender.announceStop(r.now)
+	if !r.stopsQuietly.Load() || !r.quiescer.quiescent {
+		r.sender.announceStop(r.now)
+	}
 	r.releaseSlots()
 	r.received.close()
 	r.gate.drop()

@@ -7,7 +7,7 @@
 //   - membership and displacement notice that the node was removed, or that another process has taken its place.
 //   - linker keeps the links in line with the members, and ownAddress decides the address that the node registers.
 //   - [Replicas] opens, closes, sets aside and destroys the replicas of queues. [Queues] lists the open ones.
-//   - startup opens the replicas that the node has at its start, and leaves idle ones dormant.
+//   - closedReplicas opens the replicas of the node's start, and the dormant ones, when they are asked for.
 //   - reconcilerRuntime and connectorRuntime carry out the decisions of the reconciler in package control.
 //   - [Movers] moves dead letters to their dead-letter queues, and back.
 //   - owners tells the registry which auto-delete queues have lost their last consumer.

@@ -3,67 +3,38 @@ package cluster
 import (
 	"cmp"
 	"context"
-	"slices"
 	"time"
 
 	"weida/broker/cluster/dormant"
 	"weida/broker/control"
+	"weida/broker/control/feature"
 	"weida/broker/queue/engine"
 	"weida/internal/host/wait"
 	"weida/raftstore"
 )
 
-// This file decides which replicas are dormant, and opens those for which there is work without a request.
+// This file makes open replicas dormant, and opens dormant ones. Package dormant has the rules.
 
-const (
-	// dormancyPoll is the time between two looks at the registry, the links and the disk.
-	dormancyPoll = 250 * time.Millisecond
-	// leaderAway is how long the link to the node of a dormant leader may be down before its followers open and elect.
-	leaderAway = 2 * time.Second
-	// memberAway is that time for any other replica, and for a node that has had no link since the start. The queue's
-	// leader then has to report the absence.
-	memberAway = 30 * time.Second
-)
-
-// KeepsSummaries reports whether a node with so many replicas leaves idle ones closed.
-func (m *Manager) KeepsSummaries(replicas int) bool {
-	return replicas >= cmp.Or(m.c.DormantFrom, dormant.ReplicasMin)
+// ClosesIdle reports whether this node leaves the replicas of idle queues closed.
+func (m *Manager) ClosesIdle() bool {
+	replicas := m.Queues.Len() + m.DormantSet.Len() + m.Unopened()
+	return m.Version() >= feature.ClosedReplicas &&
+		(m.c.CloseIdleAfter > 0 || replicas >= cmp.Or(m.c.DormantFrom, dormant.ReplicasMin))
 }
 
-// loadSummaries returns the function that finds the summary of a replica, if it still holds.
-func (m *Manager) loadSummaries() func(uid uint64) *dormant.Summary {
-	var summaries map[uint64]*dormant.Summary
-	if m.KeepsSummaries(len(m.startup.order)) {
-		var err error
-		if summaries, err = m.Summaries.Load(); err != nil {
-			m.c.Dir.Log.Warn("cannot read the summaries of idle queues, so all are opened", "file", dormant.FileName)
-		}
+// CloseAfter returns how long a queue has to be unused now before its replicas close.
+func (m *Manager) CloseAfter() time.Duration {
+	if m.Queues.Len() > cmp.Or(m.c.OpenMax, dormant.OpenMax) {
+		return dormant.CrowdedCloseAfter
 	}
-	cluster, outdated := dormant.ClusterDigest(new(m.Registry.Copy())), len(summaries) > 0 && m.c.OthersWentOn()
-	return func(uid uint64) *dormant.Summary {
-		s := summaries[uid]
-		if s == nil || s.Cluster != cluster || (outdated && s.Group.Replication != nil) {
-			return nil
-		}
-		k, exists := m.Registry.QueueOf(uid)
-		if !exists || k.Metadata.ResourceVersion != s.Version || !m.Replicas.opensAtStart(&k) ||
-			m.Replicas.Diverged(&k) != nil || !m.c.Store.HasTail(raftstore.GroupID(uid), s.Tail) {
-			return nil
-		}
-		return s
-	}
-}
-
-// WentOnWithout reports whether this node has replicas that have been open while another node was away. The summaries
-// of that node may then be outdated, although its logs are unchanged.
-func (m *Manager) WentOnWithout(node uint64) bool {
-	_, missed := m.missedNodes.Load(node)
-	dormant, unopened := m.startup.counts()
-	return missed || (dormant+unopened == 0 && m.Queues.Len() > 0)
+	return cmp.Or(m.c.CloseIdleAfter, dormant.CloseAfter)
 }
 
 // Dormant returns the summary of this node's replica of a queue, or nil if that is not dormant.
 func (m *Manager) Dormant(uid uint64) *dormant.Summary { return m.DormantSet.Get(uid) }
+
+// Closed reports whether this node's replica of a queue is dormant, or about to be opened.
+func (m *Manager) Closed(uid uint64) bool { return m.closed.has(uid) }
 
 // ReplicaOf returns this node's open replica of a queue, or else the summary of its dormant one. Both may be nil.
 func (m *Manager) ReplicaOf(k *control.Queue) (*engine.Queue, *dormant.Summary) {
@@ -71,22 +42,48 @@ func (m *Manager) ReplicaOf(k *control.Queue) (*engine.Queue, *dormant.Summary) 
 	if q := m.Queues.Of(k); q != nil {
 		return q, nil
 	}
-	return nil, summary
+	return nil, cmp.Or(summary, m.Dormant(k.Metadata.UID)) // again, for one that has closed meanwhile
 }
 
 // AllDormant returns the summaries of all dormant replicas, in no order.
 func (m *Manager) AllDormant() []*dormant.Summary { return m.DormantSet.All() }
 
-// Wake opens a dormant replica, and waits until it knows a leader or ctx ends.
+// CloseIdle closes a replica and makes it dormant with a summary. It returns false if the summary is out of date, or
+// the queue has been used since the last call of its TakeUsed.
+//
+// To Raft this is a restart of one replica, so no race with it can lose a message.
+func (m *Manager) CloseIdle(q *engine.Queue, s *dormant.Summary, untilDue time.Duration) bool {
+	var c *closedReplica
+	uid := s.Group.ID
+	m.Registry.Read(func(state *control.State) { // the lock keeps the reconciler from beginning a job
+		if state.QueueVersion(uid) != s.Version || dormant.ClusterDigest(state) != s.Cluster ||
+			m.jobs.busy(uid) || m.closed.has(uid) {
+			return
+		}
+		m.Queues.removeUnused(q, func() { c = m.closed.addDormant(s, untilDue) })
+	})
+	if c == nil {
+		return false
+	}
+	m.Replicas.host.StopQuietly(q.ID())
+	q.Stop()
+	c.stopped(q.Past())
+	if end := q.Group().Status(); end.ReadOnly != nil || uint64(end.Marks.Term) != s.Group.Term ||
+		uint64(end.Marks.Written) != s.Group.Written {
+		m.closed.withdraw(s) // a message of Raft came before the stop
+	}
+	return true
+}
+
+// Wake opens a closed replica, and waits until it knows a leader or ctx ends.
 func (m *Manager) Wake(ctx context.Context, uid uint64) {
-	if m.Dormant(uid) == nil {
+	if m.Queues.use(uid) != nil || !m.closed.ask(uid, byClient) {
 		return
 	}
-	m.Hasten(uid)
-	if m.Registry.Await(ctx, func(*control.State) bool { return !m.startup.postponed(uid, false) }) != nil {
+	if m.Registry.Await(ctx, func(*control.State) bool { return !m.closed.has(uid) }) != nil {
 		return
 	}
-	for q := m.Queues.byGroup(uid); q != nil; {
+	for q := m.Queues.use(uid); q != nil; {
 		l := q.Leadership()
 		m.expedite(q)
 		if l.Local != nil || l.Leader.Node != 0 || !wait.For(ctx, l.Changed) {
@@ -95,74 +92,80 @@ func (m *Manager) Wake(ctx context.Context, uid uint64) {
 	}
 }
 
-// watchDormant opens the replicas whose summaries have ceased to hold, until none is dormant or ctx ends.
-func (m *Manager) watchDormant(ctx context.Context) {
-	w := dormancyWatch{m: m, began: time.Now(), lastUp: make(map[uint64]time.Time)}
-	for wait.Sleep(ctx, dormancyPoll) {
-		if count, _ := m.startup.counts(); count == 0 {
-			return
-		}
-		m.OpenDormant(ctx, w.due())
-	}
-}
+// OpenDormant has a replica opened in its turn. Its summary answers for it until then.
+func (m *Manager) OpenDormant(s *dormant.Summary) { m.closed.ask(s.Group.ID, inBackground) }
 
-// OpenDormant opens those of the replicas that are dormant, until ctx ends.
-func (m *Manager) OpenDormant(ctx context.Context, uids []uint64) {
-	m.startup.inTurns(uids, func(uid uint64) {
-		if ctx.Err() == nil {
-			m.startup.open(uid)
-		}
-	})
-}
+// Withdraw is OpenDormant for a replica whose summary is known to be wrong. That no longer answers for it.
+func (m *Manager) Withdraw(s *dormant.Summary) { m.closed.withdraw(s) }
 
-// dormancyWatch is the state of watchDormant.
+// dormancyPoll is the time between two looks at the registry and the disk.
+const dormancyPoll = 250 * time.Millisecond
+
+// dormancyWatch opens the replicas whose summaries have ceased to hold because of the registry or the disk.
 type dormancyWatch struct {
 	m       *Manager
-	began   time.Time
-	lastUp  map[uint64]time.Time // when each node was last seen with a link
-	version uint64               // of the registry at the last look
+	version uint64 // of the registry at the last look
+	cluster uint64 // its dormant.ClusterDigest
+	full    bool   // the disk had no space then
 }
 
-// due returns the uids of the dormant replicas that have to be opened.
-func (w *dormancyWatch) due() (uids []uint64) {
-	reg := w.m.Registry.Copy()
-	leaders, members := w.awayNodes(reg.Nodes)
-	full := w.m.Replicas.host.Disk().State&raftstore.DiskNoSpace != 0 // opening needs space, and the status must tell
-	if reg.Version == w.version && len(leaders) == 0 && !full {
-		return nil
-	}
-	w.version = reg.Version
-	cluster := dormant.ClusterDigest(&reg)
-	isAway := func(r control.Replica) bool {
-		return slices.Contains(members, r.Number) || (r.Lead && slices.Contains(leaders, r.Number))
-	}
-	for i := range reg.Queues {
-		k := &reg.Queues[i]
-		s := w.m.Dormant(k.Metadata.UID)
-		if s != nil && (full || s.Cluster != cluster || s.Version != k.Metadata.ResourceVersion ||
-			slices.ContainsFunc(k.Status.Placement, isAway)) {
-			uids = append(uids, k.Metadata.UID)
-		}
-	}
-	return uids
+func newDormancyWatch(m *Manager) *dormancyWatch {
+	w := &dormancyWatch{m: m}
+	m.Registry.Read(func(s *control.State) {
+		w.version = s.Version()
+		w.cluster = dormant.ClusterDigest(s)
+	})
+	return w
 }
 
-// awayNodes returns the numbers of the nodes that have had no link for leaderAway, and for memberAway.
-func (w *dormancyWatch) awayNodes(nodes []control.Node) (leaders, members []uint64) {
-	for i := range nodes {
-		number, peers := nodes[i].Number(), w.m.Peers
-		if id := raftstore.NodeID(number); peers == nil || id == peers.number || peers.links.Reachable(id) {
-			w.lastUp[number] = time.Now()
+func (w *dormancyWatch) run(ctx context.Context) {
+	for wait.Sleep(ctx, dormancyPoll) {
+		w.followRegistry()
+		w.followDisk()
+	}
+}
+
+// followRegistry visits all dormant replicas only after a change of the nodes, or of thousands of records.
+func (w *dormancyWatch) followRegistry() {
+	var changes []control.Change
+	before, complete := w.cluster, true
+	w.m.Registry.Read(func(s *control.State) {
+		if s.Version() != w.version {
+			changes, complete = s.Changes(w.version, control.HistoryMax)
+			w.version = s.Version()
+			w.cluster = dormant.ClusterDigest(s)
 		}
-		lastUp, wasUp := w.lastUp[number]
-		away := time.Since(cmp.Or(lastUp, w.began))
-		if away >= memberAway {
-			members = append(members, number)
-		}
-		if away >= memberAway || (wasUp && away >= leaderAway) {
-			leaders = append(leaders, number)
-			w.m.missedNodes.Store(number, true)
+	})
+	for i := range changes {
+		if s := w.m.Dormant(changes[i].UID); s != nil {
+			w.check(s)
 		}
 	}
-	return leaders, members
+	if !complete || w.cluster != before {
+		for _, s := range w.m.AllDormant() {
+			w.check(s)
+		}
+	}
+}
+
+func (w *dormancyWatch) check(s *dormant.Summary) {
+	if w.m.Registry.QueueVersion(s.Group.ID) != s.Version {
+		w.m.closed.ask(s.Group.ID, byRegistry)
+	} else if s.Cluster != w.cluster {
+		w.m.OpenDormant(s)
+	}
+}
+
+// followDisk opens replicas when the disk becomes full, so that their leaders move and the status names them. None
+// closes until there is space, so it opens no more than the node has memory for.
+func (w *dormancyWatch) followDisk() {
+	was := w.full
+	w.full = w.m.Replicas.host.Disk().State&raftstore.DiskNoSpace != 0
+	if !w.full || was {
+		return
+	}
+	all := w.m.AllDormant()
+	for _, s := range all[:min(len(all), max(w.m.closed.crowd-w.m.Queues.Len(), 0))] {
+		w.m.OpenDormant(s)
+	}
 }

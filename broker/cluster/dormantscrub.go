@@ -22,14 +22,14 @@ const (
 	dormantScrubPause = 100 * time.Millisecond
 )
 
-// scrubDormant verifies the dormant logs until there is none, or ctx ends.
+// scrubDormant verifies the dormant logs until ctx ends.
 func (m *Manager) scrubDormant(ctx context.Context) {
 	every := cmp.Or(m.c.ScrubEvery, raftstore.ScrubEveryDefault*raftstore.TickEvery)
 	rate := time.Duration(cmp.Or(m.c.ScrubBytes, raftstore.ScrubBytesDefault))
 	for rest := min(every, dormantScrubBegins); rate > 0 && wait.Sleep(ctx, rest); {
 		summaries, began := m.AllDormant(), time.Now()
 		if len(summaries) == 0 {
-			return
+			continue
 		}
 		var reading time.Duration // the time that the bytes of the pass take at the full rate
 		for _, s := range summaries {
@@ -49,21 +49,21 @@ func (m *Manager) scrubDormant(ctx context.Context) {
 // verifyDormant reads the log of a replica that is still dormant, and returns the number of bytes.
 func (m *Manager) verifyDormant(s *dormant.Summary) int64 {
 	uid := s.Group.ID
-	if !m.startup.untouched(uid) {
+	if !m.closed.untouched(s) {
 		return 0
 	}
 	var found error
 	read, err := m.c.Store.Verify(raftstore.GroupID(uid), func(f wal.Finding) { found = cmp.Or(found, f.Err) })
 	m.dormantScrubbed.Add(uint64(read.Bytes))
 	found = cmp.Or(found, err)
-	if found == nil || fsync.IsShortage(found) || !m.startup.untouched(uid) {
+	if found == nil || fsync.IsShortage(found) || !m.closed.untouched(s) {
 		return read.Bytes
 	}
 	if read.Damaged > 0 || err != nil { // the opening itself reports and repairs the other findings
 		m.c.Dir.Log.Error("the log of a dormant replica is damaged; it is opened for repair", "queue", s.Group.Queue,
 			"group", uid, "err", found)
 	}
-	m.startup.open(uid)
+	m.closed.open(uid)
 	m.Replicas.host.ScrubSoon(raftstore.GroupID(uid))
 	return read.Bytes
 }

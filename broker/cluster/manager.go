@@ -62,12 +62,14 @@ type Config struct {
 	Volatile func(dir string) string
 	// AbsentTimeout replaces the reconciler's default timeout if it is not zero.
 	AbsentTimeout time.Duration
-	// OthersWentOn reports whether another node answers true to Manager.WentOnWithout for this one.
-	OthersWentOn func() bool
-	// DormantFrom replaces dormant.ReplicasMin if it is not zero.
-	DormantFrom int
-	ScrubBytes  int64
-	ScrubEvery  time.Duration
+	// Opened is told when a closed replica has been opened. It must not block.
+	Opened func(uid uint64)
+	// DormantFrom and OpenMax replace dormant.ReplicasMin and dormant.OpenMax if they are not zero.
+	DormantFrom    int
+	OpenMax        int
+	CloseIdleAfter time.Duration
+	ScrubBytes     int64
+	ScrubEvery     time.Duration
 
 	// Listen opens the node's UDP port, or returns it if it is open.
 	Listen func() (*endpoint.Listener, error)
@@ -128,11 +130,12 @@ type Manager struct {
 	connectors *connectorRuntime
 	expirer    *expirer
 	owners     *owners
-	startup    *startup
-	endOpening func() // see raftstore.Host.BeginOpening
+	closed     *closedReplicas
+	jobs       jobRunner
+	startOrder []uint64 // the uids of the replicas of the start, until OpenQueues returns
+	endOpening func()   // see raftstore.Host.BeginOpening
 
 	dormantScrubbed atomic.Uint64 // bytes
-	missedNodes     sync.Map      // has the numbers of the nodes for whose absence dormant replicas were opened
 }
 
 // New reads the node's files and finds its place among the seeds. It starts nothing.
@@ -181,8 +184,9 @@ func New(c Config) (_ *Manager, err error) {
 		},
 	}
 	m.Summaries = &dormant.File{Dir: c.Dir}
-	m.startup = newStartup(m.Replicas, m.queueOpened)
-	m.DormantSet = &m.startup.dormant
+	m.closed = newClosedReplicas(m.Replicas, cmp.Or(c.OpenMax, dormant.OpenMax)*3/2, m.queueOpened)
+	m.jobs = jobRunner{tasks: m.tasks, done: m.Registry.Wake}
+	m.DormantSet = &m.closed.dormant
 	if err = claimDirectory(c.Dir, c.Store, m.ID()); err == nil {
 		err = errors.Join(m.Replicas.load(), m.versions.load(), m.members.load(c.Dir))
 	}
@@ -199,7 +203,7 @@ func (m *Manager) Configure(o *raftstore.HostOptions) {
 		m.Registry.Read(func(s *control.State) { retired = s.GroupRetired(uint64(g)) })
 		return retired
 	}
-	o.Wanted = m.startup.wantedByPeer
+	o.Wanted = m.closed.wantedByPeer
 	o.Compare = func() bool { return wait.Closed(m.Ready()) }
 	if m.Peers != nil {
 		o.Node, o.Transport = m.Peers.number, m.Peers.links
@@ -223,12 +227,12 @@ func (m *Manager) Open(ctx context.Context, host *raftstore.Host) error {
 	m.versions.open(ctx)
 	m.Clocks.Retain(m.ClockPeers()) // before any queue opens
 	m.Replicas.rewriteBegun()
-	m.startup.list()
+	m.listReplicas()
 	m.endOpening = host.BeginOpening(nil)
-	o.Postponed = m.startup.postponed
+	o.Postponed = m.closed.postponed
 	m.Registry.SetReconciler(control.NewReconciler(&reconcilerRuntime{
 		self: m.self, host: host, registry: m.Registry, peers: m.Peers, queues: m.Queues, replicas: m.Replicas,
-		tasks: m.tasks, jobs: jobRunner{tasks: m.tasks, done: m.Registry.Wake}, destroyed: make(map[uint64]uint64),
+		tasks: m.tasks, jobs: &m.jobs, destroyed: make(map[uint64]uint64),
 	}, o))
 	return nil
 }
@@ -322,29 +326,7 @@ func (m *Manager) Start(l *endpoint.Listener) {
 // one on the data of an earlier release.
 func (m *Manager) Ready() <-chan struct{} { return m.Registry.Allowed() }
 
-// OpenQueues returns when the replicas that the node had at its start are open, dormant, or left to the reconciler.
-// If there are any, call it only after Ready.
-func (m *Manager) OpenQueues() {
-	m.startup.allow() // requests do not wait for the summaries
-	m.startup.run(m.loadSummaries())
-	m.endOpening()
-	if count, _ := m.startup.counts(); count > 0 {
-		m.c.Dir.Log.Info("the replicas of idle queues stay closed until they are needed", "replicas", count)
-		m.tasks.run(m.watchDormant)
-		m.tasks.run(m.scrubDormant)
-	}
-}
-
-// StopOpening waits for the replicas that are being opened. The dormant ones then stay closed.
-func (m *Manager) StopOpening() { m.startup.stop() }
-
-// Unopened counts the replicas for which OpenQueues still waits.
-func (m *Manager) Unopened() int {
-	_, unopened := m.startup.counts()
-	return unopened
-}
-
-// queueOpened starts the background work of a queue that startup has opened.
+// queueOpened starts the background work of a queue that was closed.
 func (m *Manager) queueOpened(uid uint64) {
 	if q := m.Queues.byGroup(uid); q != nil {
 		if q.MoveDue() {
@@ -354,13 +336,16 @@ func (m *Manager) queueOpened(uid uint64) {
 			m.watchLifetime(q)
 		}
 	}
+	m.c.Opened(uid)
 	m.Replicas.changed(uid)
 }
 
 // Hasten says that a request waits for a queue. Its replica is then opened, and elects, before those of idle queues.
 func (m *Manager) Hasten(uid uint64) {
-	if !m.startup.postponed(uid, true) {
-		m.expedite(m.Queues.byGroup(uid))
+	if q := m.Queues.use(uid); q != nil {
+		m.expedite(q)
+	} else {
+		m.closed.ask(uid, byClient)
 	}
 }
 
@@ -507,7 +492,7 @@ func (m *Manager) Local(name string) (*engine.Queue, *wire.Error) {
 }
 
 func (m *Manager) readyQueue(name string) (*engine.Queue, *wire.Error) {
-	if q := m.Queues.Lookup(name); q != nil && q.Ready() {
+	if q := m.Queues.useNamed(name); q != nil && q.Ready() {
 		return q, nil
 	}
 	detail := fmt.Sprintf("The name was %.80q", name)
@@ -515,13 +500,13 @@ func (m *Manager) readyQueue(name string) (*engine.Queue, *wire.Error) {
 	if !ok {
 		return nil, &wire.Error{Code: wire.UnknownQueue, Detail: detail}
 	}
-	if q := m.Queues.Of(&k); q != nil && markReady(q, &k) {
+	if q := m.Queues.use(k.Metadata.UID); q != nil && markReady(q, &k) {
 		return q, nil
 	}
 	for _, condition := range k.Status.Conditions {
 		detail = condition.Message
 	}
-	if m.startup.postponed(k.Metadata.UID, true) {
+	if m.closed.ask(k.Metadata.UID, byClient) {
 		detail = "The node is opening the queue's log"
 	}
 	return nil, &wire.Error{Code: wire.NotReady, Detail: detail}
@@ -544,7 +529,7 @@ func (m *Manager) AwaitQueue(ctx context.Context, name string) error {
 func (m *Manager) Opening(name string) <-chan struct{} {
 	changed := m.Registry.Changed()
 	k, ok := m.Registry.Queue(name)
-	if ok && m.startup.postponed(k.Metadata.UID, false) {
+	if ok && m.closed.has(k.Metadata.UID) {
 		return changed
 	}
 	switch {

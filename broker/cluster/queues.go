@@ -87,6 +87,43 @@ func (t *Queues) close(q *engine.Queue) {
 	q.Stop()
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	t.removeLocked(q)
+}
+
+// use is byGroup for a request. The queue is not closed as idle for some seconds after that.
+func (t *Queues) use(group uint64) *engine.Queue {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return used(t.byUID[group])
+}
+
+// useNamed is use by name.
+func (t *Queues) useNamed(name string) *engine.Queue {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return used(t.byName[name])
+}
+
+func used(q *engine.Queue) *engine.Queue {
+	if q != nil {
+		q.MarkUsed()
+	}
+	return q
+}
+
+// removeUnused calls removing and removes a queue from the list, unless it is not listed or a request has found it.
+func (t *Queues) removeUnused(q *engine.Queue, removing func()) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if q.TakeUsed() {
+		q.MarkUsed() // for the next look
+	} else if t.byUID[uint64(q.ID())] == q {
+		removing()
+		t.removeLocked(q)
+	}
+}
+
+func (t *Queues) removeLocked(q *engine.Queue) {
 	if t.byName[q.Name()] == q {
 		delete(t.byName, q.Name())
 	}

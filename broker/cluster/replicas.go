@@ -90,12 +90,12 @@ func (r *Replicas) mustCatchUp(k *control.Queue, row *control.Replica) (bool, er
 }
 
 // open opens this node's replica of a queue, and creates it if it never existed. An open queue is returned as it is.
-// earlier is the queue that was closed for this, or nil.
-func (r *Replicas) open(k *control.Queue, row *control.Replica, earlier *engine.Queue) (*engine.Queue, error) {
+// past is nil unless the replica has been open in this process.
+func (r *Replicas) open(k *control.Queue, row *control.Replica, past *engine.Past) (*engine.Queue, error) {
 	if q := r.queues.Of(k); q != nil {
 		return q, nil
 	}
-	q, err := r.openLog(k, row, earlier)
+	q, err := r.openLog(k, row, past)
 	if err != nil {
 		return nil, err
 	}
@@ -109,7 +109,7 @@ func (r *Replicas) open(k *control.Queue, row *control.Replica, earlier *engine.
 }
 
 // openLog opens a queue's group and replays its log.
-func (r *Replicas) openLog(k *control.Queue, row *control.Replica, earlier *engine.Queue) (*engine.Queue, error) {
+func (r *Replicas) openLog(k *control.Queue, row *control.Replica, past *engine.Past) (*engine.Queue, error) {
 	if err := r.Diverged(k); err != nil {
 		return nil, err
 	}
@@ -121,8 +121,8 @@ func (r *Replicas) openLog(k *control.Queue, row *control.Replica, earlier *engi
 		Lost:          r.LossTimes.recorder(k.Metadata.UID), WallClock: r.clocks.Latest, EarliestWallClock: r.clocks.Earliest,
 		AwaitsClocks: r.clocks.Awaits, Restoring: r.restoring(),
 	})
-	if earlier != nil {
-		q.ContinueClock(earlier)
+	if past != nil {
+		q.Continue(past)
 	}
 	deleting := k.Metadata.DeletionTimestamp != 0
 	// The log of an exclusive queue ends with its process. The queue is then empty until the control leader deletes it.

@@ -27,7 +27,7 @@ type reconcilerRuntime struct {
 	queues   *Queues
 	replicas *Replicas
 	tasks    *tasks
-	jobs     jobRunner
+	jobs     *jobRunner
 
 	mu        sync.Mutex
 	destroyed map[uint64]uint64 // guarded by mu; by group, a replica that is gone and that Destroy has not reported yet
@@ -50,8 +50,11 @@ func (rt *reconcilerRuntime) Ensure(k control.Queue) (bool, error) {
 	// A replica that halted for lack of descriptors or memory has sound files, and only needs to be reopened.
 	if q == nil || q.Owned() != row.Owner || q.Replica() != row.Replica || fsync.IsShortage(q.Err()) {
 		return false, rt.jobs.start(uid, func(ctx context.Context) error {
+			if q == nil {
+				return rt.open(ctx, &k, row, nil)
+			}
 			rt.queues.close(q)
-			return rt.open(ctx, &k, row, q)
+			return rt.open(ctx, &k, row, q.Past())
 		})
 	}
 	if configure, adopted := q.SetSpec(k.Spec, deleting); !adopted {
@@ -85,13 +88,13 @@ func (rt *reconcilerRuntime) configure(ctx context.Context, q *engine.Queue, k *
 
 // open opens a replica, or else lets the registry catch up so that the reconciler decides again.
 func (rt *reconcilerRuntime) open(
-	ctx context.Context, k *control.Queue, row *control.Replica, earlier *engine.Queue,
+	ctx context.Context, k *control.Queue, row *control.Replica, past *engine.Past,
 ) error {
 	mustCatchUp, err := rt.replicas.mustCatchUp(k, row)
 	switch {
 	case err != nil:
 	case !mustCatchUp:
-		_, err = rt.replicas.open(k, row, earlier)
+		_, err = rt.replicas.open(k, row, past)
 	case rt.peers.catchUp(ctx):
 		rt.replicas.caughtUp.Store(true)
 	}

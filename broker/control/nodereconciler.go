@@ -307,6 +307,11 @@ func (r *NodeReconciler) batchMade(t *task, q *Queue, out outcome) outcome {
 
 const reasonReplicaAbsent = "ReplicaAbsent"
 
+// OnlyLacksReplicas reports whether a queue is degraded for no other reason than absent replicas.
+func (s *Status) OnlyLacksReplicas() bool {
+	return s.Phase == Degraded && len(s.Conditions) > 0 && s.Conditions[0].Reason == reasonReplicaAbsent
+}
+
 // reportAbsent marks a queue degraded once n of its replicas have been absent for Options.Patience.
 func (r *NodeReconciler) reportAbsent(t *task, q *Queue, out outcome, n int) outcome {
 	if n == 0 {

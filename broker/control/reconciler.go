@@ -37,7 +37,7 @@ type Options struct {
 	// connectors have moved. The node keeps its membership and its exclusive queues until a call returns true. It must
 	// not block, and may be nil.
 	DrainClients func(node uint64) (done bool)
-	// Postponed reports whether the node has yet to open its replica of a queue after its start. The reconciler then
+	// Postponed reports whether the node keeps its replica of a queue closed until it is needed. The reconciler then
 	// leaves the queue alone until Wake is called. wanted says that a change waits for the replica. It must not block,
 	// and may be nil.
 	Postponed func(uid uint64, wanted bool) bool

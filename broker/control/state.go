@@ -101,6 +101,14 @@ func (s *State) QueueOf(uid uint64) (Queue, bool) {
 	return Queue{}, false
 }
 
+// QueueVersion returns the resource version of the queue with a uid, or 0 if there is none.
+func (s *State) QueueVersion(uid uint64) uint64 {
+	if q := s.objectOf(uid).queue; q != nil {
+		return q.Metadata.ResourceVersion
+	}
+	return 0
+}
+
 // QueueName returns the name of the queue with a uid, or "" if there is none.
 func (s *State) QueueName(uid uint64) string {
 	if n := s.names[uid]; n.kind == KindQueue {

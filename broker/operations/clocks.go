@@ -63,6 +63,11 @@ func (o *Node) watchClocks(ctx context.Context) {
 			for _, q := range o.cluster.Queues.All() {
 				q.RecordWallClock()
 			}
+			for _, s := range o.cluster.AllDormant() {
+				if s.Due != 0 || s.Group.Tail.Messages > 0 { // the next leader records the time of day
+					o.cluster.OpenDormant(s)
+				}
+			}
 		}
 		if offset := set.Offset(); wrong != (offset.Abs() > clocks.Tolerance) {
 			if wrong = !wrong; wrong {

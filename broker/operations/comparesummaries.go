@@ -1,94 +1,95 @@
 package operations
 
 import (
+	"cmp"
 	"context"
-	"crypto/rand"
-	"fmt"
-	"slices"
-	"time"
 
-	"weida/broker/api/status"
 	"weida/broker/cluster/dormant"
-	"weida/broker/control"
-	"weida/broker/control/feature"
-	"weida/internal/host/wait"
+	"weida/broker/queue/engine"
+	"weida/raftstore"
 )
 
 // A summary holds only while all replicas of its queue are dormant at the same entry. Raft does not tell a closed
-// replica that its disk was put back, or that the others have elected behind a cut link. So the nodes compare.
+// replica that its disk was put back, or that the others have elected behind a cut link. So a node compares each
+// summary with the other members: once when its replica closes, and again whenever their link has come up anew. The
+// comparison of a leader's summary is also what closes the followers. A replica that opens is announced to the other
+// members too, because its new leader may not reach them.
 
-// compareEvery is the time between two comparisons, and the limit of each.
-const compareEvery = time.Second
-
-// dormantList has the dormant replicas of a node.
-type dormantList struct {
-	// Version changes with the list. It is "" while the node has not decided which replicas stay dormant.
-	Version string `json:"version"`
-	// Ends has the end of each log by uid. It is left out if the caller knows the version.
-	Ends map[uint64]logEnd `json:"ends,omitempty"`
-}
-
+// logEnd is the end of a replica's log.
 type logEnd struct {
+	UID   uint64 `json:"u"`
 	Term  uint64 `json:"t"`
 	Index uint64 `json:"i"`
 }
 
-func endOf(s *dormant.Summary) logEnd { return logEnd{s.Group.Term, s.Group.Written} }
+func endOf(s *dormant.Summary) logEnd { return logEnd{s.Group.ID, s.Group.Term, s.Group.Written} }
 
-// listDormant takes the version that the caller knows.
-var listDormant = nodeFunc("listDormant",
-	func(o *Node, _ context.Context, known string) (list dormantList, _ error) {
-		start := o.comparedStart.Load()
-		if start == nil {
-			return list, nil
-		}
-		summaries := o.cluster.AllDormant()
-		list.Version = fmt.Sprint(*start, "-", len(summaries)) // no replica becomes dormant after the start
-		if list.Version != known {
-			list.Ends = make(map[uint64]logEnd, len(summaries))
-			for _, s := range summaries {
-				list.Ends[s.Group.ID] = endOf(s)
-			}
-		}
-		return list, nil
-	})
-
-// CompareSummaries opens each dormant replica whose queue is open on another node, or has another log there. Call it
-// after the queues are opened. It returns when no replica is dormant, or ctx ends.
-func (o *Node) CompareSummaries(ctx context.Context) {
-	o.comparedStart.Store(new(rand.Text()))
-	known := make(map[uint64]string) // by the node's number
-	for summaries := o.cluster.AllDormant(); len(summaries) > 0; summaries = o.cluster.AllDormant() {
-		others := slices.DeleteFunc(o.others(), func(n control.Node) bool { return !o.reaches(n.Number()) })
-		asking, cancel := context.WithTimeout(ctx, compareEvery)
-		lists := askAll(others, func(n *control.Node) dormantList {
-			if o.cluster.Version() < feature.ComparedSummaries {
-				return dormantList{}
-			}
-			list, _ := listDormant.on(asking, o, n.Number(), known[n.Number()]) // the next round asks again
-			return list
-		})
-		cancel()
-		for i, list := range lists {
-			if node := others[i].Number(); list.Version != "" && list.Version != known[node] {
-				known[node] = list.Version
-				o.cluster.OpenDormant(ctx, outdated(summaries, node, list.Ends))
-			}
-		}
-		if !wait.Sleep(ctx, compareEvery) {
-			return
-		}
-	}
+func openEnd(s *raftstore.Status) logEnd {
+	return logEnd{uint64(s.Group), uint64(s.Marks.Term), uint64(s.Marks.Written)}
 }
 
-// outdated returns the uids of the summaries whose queues have a replica on a node that is not dormant at their end.
-func outdated(summaries []*dormant.Summary, node uint64, ends map[uint64]logEnd) (uids []uint64) {
-	isThere := func(r status.Replica) bool { return r.Node == node }
-	for _, s := range summaries {
-		r := s.Group.Replication
-		if r != nil && slices.ContainsFunc(r.CurrentMembers, isThere) && ends[s.Group.ID] != endOf(s) {
-			uids = append(uids, s.Group.ID)
+func (e logEnd) compare(other logEnd) int {
+	return cmp.Or(cmp.Compare(e.Term, other.Term), cmp.Compare(e.Index, other.Index))
+}
+
+// dormantEnds is the request of compareEnds.
+type dormantEnds struct {
+	Node uint64   `json:"node"` // the one that asks
+	Ends []logEnd `json:"ends"`
+	Open []logEnd `json:"open,omitempty"` // of replicas that have opened and know a leader
+}
+
+// comparison is the reply of compareEnds. A uid that it does not name needs nothing further from the asking node.
+type comparison struct {
+	Starting bool     `json:"starting,omitempty"` // the node has not decided which replicas stay dormant
+	Outdated []uint64 `json:"outdated,omitempty"` // these queues have gone on without the asking node
+	Unclosed []uint64 `json:"unclosed,omitempty"` // these followers of the asking node cannot close yet
+}
+
+var compareEnds = nodeFunc("compareEnds", func(o *Node, ctx context.Context, r dormantEnds) (c comparison, _ error) {
+	if !o.compared.begun() {
+		return comparison{Starting: true}, nil
+	}
+	for _, theirs := range r.Open {
+		if s := o.cluster.Dormant(theirs.UID); s != nil && theirs.compare(endOf(s)) > 0 {
+			o.cluster.Withdraw(s)
 		}
 	}
-	return uids
+	var followers []*engine.Queue
+	for _, theirs := range r.Ends {
+		closed, s := o.cluster.Closed(theirs.UID), o.cluster.Dormant(theirs.UID)
+		switch {
+		case s != nil && theirs.compare(endOf(s)) < 0:
+			c.Outdated = append(c.Outdated, theirs.UID)
+		case s != nil && theirs.compare(endOf(s)) > 0:
+			o.cluster.Withdraw(s)
+		case s != nil, closed: // a replica that is about to open opens the others through Raft
+		default:
+			followers = o.compareOpen(r.Node, theirs, &c, followers)
+		}
+	}
+	c.Unclosed = append(c.Unclosed, o.closeIdle(ctx, followers)...)
+	return c, nil
+})
+
+// compareOpen compares a replica that is not dormant with the dormant one of a node. It adds a follower of that one to
+// those that are to close.
+func (o *Node) compareOpen(node uint64, theirs logEnd, c *comparison, followers []*engine.Queue) []*engine.Queue {
+	q := o.openQueue(theirs.UID)
+	if q == nil {
+		if o.cluster.Closed(theirs.UID) { // it has closed meanwhile, and will be compared for that
+			return followers
+		}
+		c.Outdated = append(c.Outdated, theirs.UID)
+		return followers
+	}
+	s := q.Group().Status()
+	switch r := s.Replication; {
+	case openEnd(&s) != theirs || r == nil || s.Role == raftstore.LeaderRole:
+		c.Outdated = append(c.Outdated, theirs.UID)
+	case uint64(r.Leader.Node) == node:
+		q.TakeUsed() // a follower only redirects its requests
+		return append(followers, q)
+	}
+	return followers
 }

@@ -2,7 +2,6 @@ package operations
 
 import (
 	"context"
-	"slices"
 	"time"
 
 	"weida/broker/api/status"
@@ -12,21 +11,6 @@ import (
 )
 
 // This file answers for dormant replicas from their summaries, so that monitoring opens none.
-
-// askWentOn takes the number of the asking node.
-var askWentOn = nodeFunc("wentOnWithout", func(o *Node, _ context.Context, node uint64) (bool, error) {
-	return o.cluster.WentOnWithout(node), nil
-})
-
-// OthersWentOn implements cluster.Config.OthersWentOn. A node that does not answer opens the replicas through Raft.
-func (o *Node) OthersWentOn() bool {
-	ctx, cancel := context.WithTimeout(context.Background(), clockWait)
-	defer cancel()
-	return slices.Contains(askAll(o.others(), func(other *control.Node) bool {
-		wentOn, err := askWentOn.on(ctx, o, other.Number(), o.number())
-		return err == nil && wentOn
-	}), true)
-}
 
 // dormantGroup is groupOf for a dormant replica.
 func (o *Node) dormantGroup(s *dormant.Summary) status.Group {
@@ -60,7 +44,7 @@ func (o *Node) reachesMajority(r *status.Replication) bool {
 	if r == nil {
 		return true
 	}
-	reached := func(m status.Replica) bool { return m.Replica == r.Self || o.reaches(m.Node) }
+	reached := func(m status.Replica) bool { return m.Replica == r.Self || o.vouches(m.Node) }
 	return 2*lists.Count(r.CurrentMembers, reached) > len(r.CurrentMembers)
 }
 

@@ -51,6 +51,7 @@ func declareOnLeader[Q, A any](c leaderCall[Q, A]) leaderCall[Q, A] {
 		if term == nil {
 			return a, notLeading()
 		}
+		defer q.BeginCall()()
 		ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 		defer cancel()
 		a, err := c.serve(ledQueue{o, q, term}, ctx, r)

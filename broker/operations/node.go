@@ -89,21 +89,21 @@ type Node struct {
 		AMQP        atomic.Pointer[amqp.Server]
 	}
 
-	c             Config
-	cluster       *cluster.Manager
-	registry      *registry.Registry
-	httpsOthers   httpsDirectory
-	slow          slownode.Monitor
-	drains        clientDrains
-	usages        usageCache
-	keepers       keepers
-	searcher      *search.Searcher
-	activity      activity.Recorder
-	started       time.Time
-	linksDue      atomic.Pointer[time.Time] // set by Start
-	loanEnds      atomic.Pointer[time.Time] // see awaitBorrowers
-	loanFailed    atomic.Bool               // the last request for a loan got an error
-	comparedStart atomic.Pointer[string]    // names this start once CompareSummaries runs
+	c           Config
+	cluster     *cluster.Manager
+	registry    *registry.Registry
+	httpsOthers httpsDirectory
+	slow        slownode.Monitor
+	drains      clientDrains
+	usages      usageCache
+	keepers     keepers
+	searcher    *search.Searcher
+	activity    activity.Recorder
+	started     time.Time
+	linksDue    atomic.Pointer[time.Time] // set by Start
+	loanEnds    atomic.Pointer[time.Time] // see awaitBorrowers
+	loanFailed  atomic.Bool               // the last request for a loan got an error
+	compared    comparedNodes
 }
 
 // New returns the operations of a node.

@@ -3,32 +3,35 @@ package operations
 import (
 	"context"
 	"slices"
+	"sync"
 	"time"
 
 	"weida/broker/api/status"
 	"weida/broker/cluster/dormant"
 	"weida/broker/control"
-	"weida/broker/queue"
 	"weida/broker/queue/engine"
 	"weida/internal/host/wait"
 	"weida/raftstore"
 )
 
-// This file records the summaries of idle replicas, with which the next start leaves them closed.
+// This file makes the summaries of idle replicas. It records each, so that the next start leaves the replica closed.
+// It closes the leaders and owners that have been unused for long.
 
 const (
-	// summaryPoll is the time between two passes over the open replicas, for every replicasInPoll of them.
+	// summaryPoll is the time between two passes over the open replicas, for every replicasInPoll of them. It is the
+	// whole time while changesInPoll replicas open or close between two passes.
 	summaryPoll    = 2 * time.Second
 	replicasInPoll = 2000
+	changesInPoll  = 200
 	// unparkedPause is how long a replica has to be idle for a summary if its log has not parked. On a loaded node, a
 	// queue that gets a message every few seconds therefore makes none.
 	unparkedPause = 10 * time.Second
-	// A node that has not flushed for quietPolls of those makes a pass only every quietPassEvery.
-	quietPolls, quietPassEvery = 3, 15
 	// summaryPauseMax limits how long a queue that was used again has to be idle before its next summary.
 	summaryPauseMax = 5 * time.Minute
 	// dormantBytesMax limits the log of a dormant replica, because it is verified in one piece.
 	dormantBytesMax = 64 << 20
+	// closingWorkers is how many replicas one caller closes at a time. They share their flushes.
+	closingWorkers = 128
 )
 
 // summaryKey has what makes a replica need a new summary.
@@ -44,125 +47,154 @@ type summaryKey struct {
 type summaryState struct {
 	key      summaryKey
 	since    time.Time     // when the key was first seen
-	pause    time.Duration // how long after that a summary is due
+	usedAt   time.Time     // when a new key, a request or a stream was last seen
+	pause    time.Duration // how long after since a summary is due
 	recorded bool          // the file has a summary for the key
 }
 
+type summaryStates map[*engine.Queue]*summaryState
+
 // RecordSummaries runs until ctx ends.
 func (o *Node) RecordSummaries(ctx context.Context) {
-	var states map[uint64]*summaryState
-	var rounds uint64
-	for quiet := 0; wait.Sleep(ctx, summaryPoll*time.Duration(1+len(states)/replicasInPoll)); quiet++ {
-		if now := flushRounds(new(o.c.Flusher.Stats())); now != rounds {
-			rounds = now
-			quiet = 0
-		}
-		if quiet < quietPolls || quiet%quietPassEvery == 0 {
-			states = o.recordSummaries(states)
+	var states summaryStates
+	for pause := summaryPoll; wait.Sleep(ctx, pause); {
+		before := len(states)
+		var idle []*engine.Queue
+		states, idle = o.recordSummaries(states)
+		closed := len(idle) - len(o.closeIdle(ctx, idle))
+		pause = summaryPoll
+		if closed+max(len(states)-before, 0) < changesInPoll {
+			pause *= time.Duration(1 + len(states)/replicasInPoll)
 		}
 	}
 }
 
-// recordSummaries makes one pass. It takes and returns the states of the open replicas by their uids.
-func (o *Node) recordSummaries(before map[uint64]*summaryState) map[uint64]*summaryState {
-	if !o.cluster.KeepsSummaries(o.cluster.Queues.Len() + len(o.cluster.AllDormant())) {
-		return nil
+// recordSummaries makes one pass. It also returns the replicas that have been unused for long enough to close.
+func (o *Node) recordSummaries(before summaryStates) (_ summaryStates, idle []*engine.Queue) {
+	if !o.cluster.ClosesIdle() {
+		return nil, nil
 	}
-	reg := o.registry.Copy()
-	cluster, now := dormant.ClusterDigest(&reg), time.Now()
-	states, uids := make(map[uint64]*summaryState, len(before)), make(map[uint64]bool, len(reg.Queues))
+	var cluster uint64
+	o.registry.Read(func(s *control.State) { cluster = dormant.ClusterDigest(s) })
+	now, closeAfter := time.Now(), o.cluster.CloseAfter()
+	states := make(summaryStates, len(before))
 	var summaries []*dormant.Summary
-	for i := range reg.Queues {
-		k := &reg.Queues[i]
-		uids[k.Metadata.UID] = true
-		q := o.cluster.Queues.Of(k)
-		if q == nil {
-			continue
-		}
-		s, state := q.Group().Status(), before[k.Metadata.UID]
+	for _, q := range o.cluster.Queues.Unsorted() {
+		s, state := q.Group().Status(), before[q]
 		if state == nil {
 			state = new(summaryState)
 		}
-		states[k.Metadata.UID] = state
-		state.see(summaryKey{
-			version: k.Metadata.ResourceVersion, cluster: cluster, written: s.Marks.Written, segments: s.Store.Segments,
-			payloadBytes: s.Store.PayloadBytes, troubled: s.ReadOnly != nil || s.Damaged != nil || s.Damage.Open > 0,
+		states[q] = state
+		state.see(now, q.TakeUsed(), summaryKey{
+			version: o.registry.QueueVersion(uint64(q.ID())), cluster: cluster, written: s.Marks.Written,
+			segments: s.Store.Segments, payloadBytes: s.Store.PayloadBytes, troubled: isTroubled(&s),
 		})
 		switch {
-		case state.recorded:
-		case state.key.troubled: // a summary without a tail withdraws the last one
-			summaries = append(summaries, &dormant.Summary{Group: status.Group{ID: k.Metadata.UID}})
-			state.recorded = true
-		case now.Sub(state.since) < state.pause-summaryPoll, reg.Restoring:
-		case !s.Parked && now.Sub(state.since) < unparkedPause:
-		case dormant.Settled(k) && isAtRest(&s, k) && hasNoWork(q) && isReplaceable(q, k):
-			if summary := o.summarize(q, state.key); summary != nil {
+		case state.key.troubled:
+			if !state.recorded { // a summary without a tail withdraws the last one
+				summaries = append(summaries, &dormant.Summary{Group: status.Group{ID: uint64(q.ID())}})
+				state.recorded = true
+			}
+		case now.Sub(state.usedAt) >= closeAfter && q.Leadership().Local != nil:
+			idle = append(idle, q)
+		case state.summaryDue(now, s.Parked):
+			if summary := o.summarize(q); summary != nil {
 				summaries = append(summaries, summary)
 				state.recorded = true
 				state.pause = min(2*state.pause+summaryPoll, summaryPauseMax)
 			}
 		}
 	}
+	o.record(summaries)
+	return states, idle
+}
+
+func (s *summaryState) see(now time.Time, used bool, key summaryKey) {
+	if key != s.key {
+		s.key = key
+		s.since = now
+		s.recorded = false
+		used = true
+	}
+	if used {
+		s.usedAt = now
+	}
+}
+
+func (s *summaryState) summaryDue(now time.Time, parked bool) bool {
+	idle := now.Sub(s.since)
+	return !s.recorded && idle >= s.pause-summaryPoll && (parked || idle >= unparkedPause)
+}
+
+func isTroubled(s *raftstore.Status) bool {
+	return s.ReadOnly != nil || s.Damaged != nil || s.Damage.Open > 0
+}
+
+// closeIdle closes those of the replicas that have a summary, and returns the uids of the others.
+func (o *Node) closeIdle(ctx context.Context, idle []*engine.Queue) (open []uint64) {
+	summaries := make([]*dormant.Summary, len(idle))
+	var workers sync.WaitGroup
+	for w := range min(closingWorkers, len(idle)) {
+		workers.Go(func() {
+			for i := w; i < len(idle) && ctx.Err() == nil; i += closingWorkers {
+				s := o.summarize(idle[i])
+				if s != nil && o.cluster.CloseIdle(idle[i], s, s.UntilDue(time.UnixMilli(s.At))) {
+					summaries[i] = s
+				}
+			}
+		})
+	}
+	workers.Wait()
+	for i, s := range summaries {
+		if s == nil {
+			open = append(open, uint64(idle[i].ID()))
+		}
+	}
+	o.record(slices.DeleteFunc(summaries, func(s *dormant.Summary) bool { return s == nil }))
+	return open
+}
+
+// record adds summaries to the file.
+func (o *Node) record(summaries []*dormant.Summary) {
+	if len(summaries) == 0 {
+		return
+	}
 	err := o.cluster.Summaries.Add(summaries)
 	if err == nil {
-		err = o.cluster.Summaries.Compact(uids)
+		replicas := o.cluster.Queues.Len() + o.cluster.DormantSet.Len()
+		err = o.cluster.Summaries.Compact(replicas, func(uid uint64) bool { return o.registry.QueueVersion(uid) != 0 })
 	}
 	if err != nil {
 		o.c.Log.Warn("cannot record idle queues; the next start opens them", "file", dormant.FileName, "err", err)
 	}
-	return states
 }
 
-func (s *summaryState) see(key summaryKey) {
-	if key != s.key {
-		s.key = key
-		s.since = time.Now()
-		s.recorded = false
+// summarize returns nil unless the replica could be dormant now.
+func (o *Node) summarize(q *engine.Queue) *dormant.Summary {
+	raft := q.Group().Status() // first, so that the tail vouches for all that follows
+	idleness := q.Idleness()
+	if !dormant.MayClose(idleness) {
+		return nil
 	}
-}
-
-// isAtRest reports whether a replica has flushed and applied its whole log, and its planned leader is quiescent.
-// A leader also knows that all members have that log.
-func isAtRest(s *raftstore.Status, k *control.Queue) bool {
-	m, r := s.Marks, s.Replication
-	if s.Inbox > 0 || m.Flushed != m.Written || m.Applied != m.Written ||
-		s.Store.LogBytes+s.Store.PayloadBytes+s.Store.LargeBytes > dormantBytesMax {
-		return false
-	}
-	if r == nil {
-		return true
-	}
-	leads := func(p control.Replica) bool { return p.Lead && p.Replica == uint64(r.Leader.Replica) }
-	lags := func(p raftstore.Progress) bool { return p.Match != m.Written || p.HeardTicks != 0 || p.Disk != 0 }
-	return r.Quiesced && r.Recovering == nil && r.Conflict == nil && slices.ContainsFunc(k.Status.Placement, leads) &&
-		!slices.ContainsFunc(r.Progress, lags)
-}
-
-// hasNoWork reports whether a queue stays as it is until a client comes, and has nothing to tell an operator.
-func hasNoWork(q *engine.Queue) (idle bool) {
-	q.Read(func(s *queue.State) {
-		_, timed := s.NextDeadline()
-		_, _, paused := s.Paused()
-		losses, _ := s.Losses()
-		counts := s.Counts()
-		idle = !timed && !paused && s.Subscriptions() == 0 && s.BusyPolls() == 0 && s.Moving() == 0 &&
-			counts.Present() == counts.Ready && losses == s.AcknowledgedLosses()
+	s := &dormant.Summary{At: o.cluster.Clocks.Own().UnixMilli()}
+	var k control.Queue
+	var settled bool
+	o.registry.Read(func(state *control.State) {
+		k, _ = state.QueueOf(uint64(q.ID()))
+		settled = dormant.Settled(&k) && !state.Restoring()
+		s.Version = k.Metadata.ResourceVersion
+		s.Cluster = dormant.ClusterDigest(state)
 	})
-	return idle && !q.MoveDue() && q.Stats().Consumers == 0
-}
-
-// isReplaceable reports whether a replica may fail to open without a loss. An open replica survives a damaged entry,
-// but a closed one does not open.
-func isReplaceable(q *engine.Queue, k *control.Queue) bool {
-	return len(k.Status.Placement) >= 3 || q.Counts().Present() == 0
-}
-
-// summarize returns nil if the replica has a notice, or its log has changed since the key was read.
-func (o *Node) summarize(q *engine.Queue, key summaryKey) *dormant.Summary {
-	s := &dormant.Summary{
-		Version: key.version, Cluster: key.cluster, At: o.cluster.Clocks.Own().UnixMilli(),
-		Group: o.groupOf(q), Size: sizeOf(q, q.Leadership()),
+	if !settled || isTroubled(&raft) || o.c.Host.DiskOf(raftstore.NodeID(o.number()))&raftstore.DiskNoSpace != 0 ||
+		!dormant.AtRest(&raft, &k, o.reachesOrIs) || !isReplaceable(q, &k) ||
+		raft.Store.LogBytes+raft.Store.PayloadBytes+raft.Store.LargeBytes > dormantBytesMax {
+		return nil
 	}
+	if idleness.Timed {
+		s.Due = s.At + idleness.Until.Milliseconds()
+	}
+	s.Group = o.groupOf(q)
+	s.Size = sizeOf(q, q.Leadership())
 	s.Group.Damage = nil // it counts from the start
 	if s.Group.Replication == nil && !s.Leads() {
 		return nil // the owner has halted
@@ -171,11 +203,19 @@ func (o *Node) summarize(q *engine.Queue, key summaryKey) *dormant.Summary {
 		return nil
 	}
 	if !s.Leads() {
-		s.Counts = new(o.liveOf(q, new(q.Group().Status())))
+		s.Counts = new(o.liveOf(q, &raft))
 	}
-	s.Tail = o.c.Store.Tail(q.ID(), key.written) // last, so that it vouches for the rest
+	s.Tail = o.c.Store.Tail(q.ID(), raft.Marks.Written)
 	if s.Tail == nil {
 		return nil
 	}
 	return s
+}
+
+func (o *Node) reachesOrIs(node uint64) bool { return node == o.number() || o.reaches(node) }
+
+// isReplaceable reports whether a replica may fail to open without a loss. An open replica survives a damaged entry,
+// but a closed one does not open.
+func isReplaceable(q *engine.Queue, k *control.Queue) bool {
+	return len(k.Status.Placement) >= 3 || q.Counts().Present() == 0
 }

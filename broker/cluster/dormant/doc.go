@@ -1,34 +1,45 @@
-// Package dormant describes the replicas that a start may leave closed.
+// Package dormant describes the replicas that a node keeps closed.
 //
-// A node with many replicas records a summary of each idle one. At the next start, a replica is dormant if its summary
-// still holds. It is opened when something needs it, and its summary answers for it until then. Raft never reads a
-// summary, so a missing or wrong one cannot lose a message.
+// A node with many replicas closes those of unused queues. Such a replica is dormant: a summary answers for it, and it
+// is opened when something needs it. Raft never reads a summary, and sees a closing as a restart of one replica. A
+// missing or wrong summary therefore cannot lose a message.
 //
 // The invariant: a replica is dormant only while its queue would not change without a client, and while an open leader
-// would have nothing to report. A replica gets a summary if:
+// would have nothing to report. A replica gets a summary if (rules.go):
 //
 //   - its log is flushed and applied, and the planned leader has quiesced; a leader also knows that all members have
-//     that log
-//   - the queue has no consumer, deadline, dead letter, pause, notice, lifetime or history
+//     that log. Members whose nodes are down do not count.
+//   - the queue has no consumer, open delivery, dead letter, pause, notice, lifetime or history, and no deadline within
+//     a minute
 //   - it has three replicas or no messages, because an open replica survives a damaged entry, and a closed one does not
+//
+// # Closing
+//
+// The leader closes first, when no stream, poll or request has used it for CloseAfter. It tells nobody through Raft, so
+// its followers stay quiescent. Its node then compares the summary with the other members, and each follower with the
+// same log closes too. If one cannot, the leader opens again.
+//
+// A summary is also recorded for an idle replica that is still open. At the next start, each replica whose summary
+// still holds is dormant.
+//
+// # Opening
 //
 // These events end the dormancy:
 //
-//   - a client, an operator's action, or a Raft message: An open replica thus opens all others, so one missing summary
-//     is enough.
-//   - another replica that is open, or dormant at another entry: The nodes compare their lists each second. Raft does
-//     not reach a replica behind a cut link, or one whose disk was put back.
+//   - a client, an operator's action, or a Raft message: An open replica thus opens all others.
+//   - a deadline, OpensAhead before it: Each replica has its own timer, so no member depends on another.
+//   - another member with a later log: The nodes compare all summaries whenever their link has come up, and announce
+//     the replicas that they open. Raft does not reach a replica behind a cut link, or one whose disk was put back.
+//   - the return of a member that the leader had missed: That member has to catch up.
 //   - a change of the queue's record, of the nodes or of the cluster version: The reconciler has work.
-//   - 2 s without a link to the leader's node, or 30 s without one to any member: The group has to elect, or to report
-//     the absence.
-//   - a full disk: Opening needs space, and the status has to say which queues suffer.
+//   - a step of the cluster's time of day, if the queue has messages or a deadline: The leader has to record it.
+//   - a full disk: The leaders have to move, and the status has to say which queues suffer.
 //   - damage, which a scrub of the closed log finds: Only an open replica is repaired.
 //
-// The summaries of a node that starts alone may be outdated, because the others have elected meanwhile. It asks them,
-// and opens every replica if they have gone on without it. A dormant leader without links to a majority reports no
-// counts.
+// A node that is down opens nothing: the first request elects among the others. A summary gives counts only once it has
+// been compared with a majority of its members.
 //
 // The first request opens one replica, whose pre-vote opens the others. A node keeps that pre-vote until its replica is
-// open, so the request waits for no timer. An open replica never becomes dormant again: quiescent, it costs only
-// memory.
+// open, so the request waits for no timer. Openings for which no client waits slow down while too many replicas are
+// open.
 package dormant

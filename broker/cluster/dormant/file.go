@@ -15,6 +15,7 @@ import (
 
 	"weida/broker/internal/datadir"
 	"weida/fsync"
+	"weida/internal/host/slowlock"
 )
 
 // FileName is the file of the summaries, in the data directory. Each line has a checksum, a queue's uid and a summary.
@@ -24,14 +25,18 @@ const FileName = "idle-queues"
 // spareLines is how many replaced lines the file may have beyond one for each queue.
 const spareLines = 1000
 
-// File reads and writes the summaries. One goroutine at a time may call its methods.
+// File reads and writes the summaries. Any goroutine may call it.
 type File struct {
-	Dir   datadir.Dir
-	lines int
+	Dir datadir.Dir
+
+	mu    slowlock.Mutex
+	lines int // guarded by mu
 }
 
 // Load returns the summaries by the uids of their queues.
 func (f *File) Load() (map[uint64]*Summary, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
 	lines, err := f.read()
 	summaries := make(map[uint64]*Summary, len(lines))
 	for uid, line := range lines {
@@ -82,6 +87,8 @@ func (f *File) Add(summaries []*Summary) error {
 		}
 		data = appendLine(data, s.Group.ID, text)
 	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
 	f.lines += 1 + len(summaries)
 	path := filepath.Join(f.Dir.Path, FileName)
 	file, err := f.Dir.FS.Open(path, fsync.ReadWrite)
@@ -98,13 +105,16 @@ func (f *File) Add(summaries []*Summary) error {
 	return errors.Join(err, file.Close())
 }
 
-// Compact removes the replaced lines and those of other queues than uids, if there are many.
-func (f *File) Compact(uids map[uint64]bool) error {
-	if f.lines <= 2*len(uids)+spareLines {
+// Compact removes the replaced lines and those of queues that no longer exist, if there are many for a node with so
+// many replicas.
+func (f *File) Compact(replicas int, exists func(uid uint64) bool) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.lines <= 2*replicas+spareLines {
 		return nil
 	}
 	lines, _ := f.read() // a file that cannot be read is replaced
-	maps.DeleteFunc(lines, func(uid uint64, _ []byte) bool { return !uids[uid] })
+	maps.DeleteFunc(lines, func(uid uint64, _ []byte) bool { return !exists(uid) })
 	err := f.Dir.Write(FileName, bytes.Join(slices.Collect(maps.Values(lines)), nil))
 	if err == nil {
 		f.lines = len(lines)

@@ -55,7 +55,7 @@ func TestCompactKeepsTheLastLinesOfExistingQueues(t *testing.T) {
 	for version := range uint64(spareLines) {
 		check(t, f.Add([]*Summary{summaryOf(7, version), summaryOf(8, version)}))
 	}
-	check(t, f.Compact(map[uint64]bool{7: true}))
+	check(t, f.Compact(1, func(uid uint64) bool { return uid == 7 }))
 	got, err := f.Load()
 	if err != nil || f.lines != 1 || got[7].Version != spareLines-1 {
 		t.Errorf("%d lines have %v, %v", f.lines, got, err)

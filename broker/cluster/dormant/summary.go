@@ -3,17 +3,17 @@ package dormant
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"slices"
+	"time"
 
 	"github.com/zeebo/xxh3"
 
 	"weida/broker/api/status"
 	"weida/broker/control"
+	"weida/broker/queue/engine"
 	"weida/broker/queue/quota"
 )
-
-// ReplicasMin is the number of replicas from which a node leaves idle ones closed. Fewer open within a second.
-const ReplicasMin = 500
 
 // Summary is what a replica has reported while its queue was idle. It is immutable.
 type Summary struct {
@@ -22,7 +22,8 @@ type Summary struct {
 	Cluster uint64 `json:"cluster"` // the result of ClusterDigest
 	Tail    []byte `json:"tail"`    // the result of wal.Store.Tail
 
-	At    int64        `json:"at"` // when it was made, in milliseconds since 1970
+	At    int64        `json:"at"`            // when it was made, in milliseconds since 1970
+	Due   int64        `json:"due,omitempty"` // the time of the queue's next deadline, on the same clock; 0 for none
 	Group status.Group `json:"group"`
 	Size  quota.Size   `json:"size"`
 	// Counts takes the place of Group.Live in the summary of a follower.
@@ -36,20 +37,33 @@ func (s *Summary) Leads() bool { return s.Group.Live != nil }
 func (s *Summary) Live() *status.Live { return cmp.Or(s.Group.Live, s.Counts) }
 
 // ClusterDigest covers the facts about the cluster after whose change a queue's leader may have work.
-func ClusterDigest(reg *status.Registry) uint64 {
-	text := fmt.Appendln(nil, reg.ClusterVersion, reg.Restoring)
-	for i := range reg.Nodes {
-		n := &reg.Nodes[i]
+func ClusterDigest(s *control.State) uint64 {
+	text := fmt.Appendln(nil, s.ClusterVersion(), s.Restoring())
+	for _, n := range s.Nodes() {
 		text = fmt.Appendln(text, n.Number(), n.Status.State, n.Status.Disk, n.Status.Zone)
 	}
 	return xxh3.Hash(text)
 }
 
-// Settled reports whether the record of a queue asks nothing of its replicas. A queue that ends when it is unused, or
-// that keeps a history, changes with time.
-func Settled(k *control.Queue) bool {
-	unfinished := func(r control.Replica) bool { return (!r.Made && !r.Owner) || r.Learner || r.Lost != "" }
-	return k.Status.Phase == control.Ready && k.Status.Step == "" && k.Metadata.DeletionTimestamp == 0 &&
-		k.Status.ObservedGeneration == k.Metadata.Generation && !slices.ContainsFunc(k.Status.Placement, unfinished) &&
-		k.Spec.Lifetime == control.Lifetime{} && !k.Spec.KeepsHistory() && !k.Spec.Restoring
+// HasMember reports whether the queue has a replica on another node.
+func (s *Summary) HasMember(node uint64) bool {
+	r := s.Group.Replication
+	return r != nil && slices.ContainsFunc(r.CurrentMembers, func(m status.Replica) bool { return m.Node == node })
+}
+
+// Misses reports whether the replica was a leader that did not hear its member on a node.
+func (s *Summary) Misses(node uint64) bool {
+	r := s.Group.Replication
+	return r != nil && slices.ContainsFunc(r.Followers, func(f status.Follower) bool {
+		return f.Node == node && (f.Match != s.Group.Written || f.HeardMS != 0)
+	})
+}
+
+// UntilDue returns the time from a time of day to the queue's next deadline, or 35 years if it has none. A clock that
+// has gone back makes it no longer than it was.
+func (s *Summary) UntilDue(now time.Time) time.Duration {
+	if s.Due == 0 {
+		return engine.Duration(math.MaxUint64)
+	}
+	return engine.Duration(uint64(max(s.Due-max(s.At, now.UnixMilli()), 0)))
 }

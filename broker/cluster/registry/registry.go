@@ -485,6 +485,13 @@ func (r *Registry) QueueOf(uid uint64) (control.Queue, bool) {
 	return r.state.QueueOf(uid)
 }
 
+// QueueVersion returns the resource version of the queue with a uid, or 0 if there is none.
+func (r *Registry) QueueVersion(uid uint64) uint64 {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.state.QueueVersion(uid)
+}
+
 // Nodes returns the nodes, as control.State.Nodes does.
 func (r *Registry) Nodes() []control.Node {
 	r.mu.Lock()

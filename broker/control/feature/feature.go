@@ -121,8 +121,8 @@ const (
 	// Definitions lets the registry hold the virtual hosts, permissions and policies of RabbitMQ's management API.
 	Definitions = 11
 
-	// ComparedSummaries lets a node ask the others which of their replicas are dormant, and at which entry.
-	ComparedSummaries = 12
+	// ClosedReplicas lets a node close the replicas of idle queues, and compare their summaries with the other nodes.
+	ClosedReplicas = 12
 	// ComputedPolicies lets the registry compute what RabbitMQ's policies do, and lets their time to live spare the
 	// messages that are present.
 	ComputedPolicies = 12

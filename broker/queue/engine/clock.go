@@ -194,18 +194,6 @@ func (q *Queue) StopTime() {
 	c.now, c.stopped = reading{c.readLocked(now), now}, true
 }
 
-// ContinueClock is called before the group of q is opened, if this process has just stopped the same queue as earlier.
-// A change between one replica and several then needs no wall clock.
-func (q *Queue) ContinueClock(earlier *Queue) {
-	from, to := &earlier.clock, &q.clock
-	from.mu.Lock()
-	past, live := pastClock{from.last, from.now, from.fromWall, from.missed, from.assumed}, from.live
-	from.mu.Unlock()
-	to.mu.Lock()
-	defer to.mu.Unlock()
-	to.earlier, to.live = &past, live
-}
-
 // readLocked returns the queue time. It stops the clock at the limit, so it must be called before the limit changes.
 func (c *queueClock) readLocked(now time.Time) uint64 {
 	if c.frozen {

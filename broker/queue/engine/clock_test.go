@@ -153,7 +153,7 @@ func TestNewLeaderContinuesTheClock(t *testing.T) {
 		"opened again after a step": {false, func(w *world, old *node, skew time.Duration) *node {
 			sleeps(w, old)
 			n := w.closedNode(skew)
-			n.q.ContinueClock(old.q)
+			n.q.Continue(old.q.Past())
 			n.follow()
 			return n
 		}},

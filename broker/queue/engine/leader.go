@@ -232,6 +232,9 @@ func (m *Machine) becomeLeader(self raftstore.Leader, term raftstore.Term) {
 	}
 	q.proposer.proposeCleanup(l.unsubscribe...)
 	q.timer.start()
+	if q.clock.wallSteppedWhileClosed() {
+		q.RecordWallClock()
+	}
 }
 
 // stepDown ends a LeaderTerm. An entry that is not known to be committed may or may not survive, and a committed entry

@@ -94,6 +94,7 @@ type Queue struct {
 	leader   leaderState
 	streams  streamSet
 	sessions sessionCounter
+	usage    usage
 	history  readableHistory
 	traffic  traffic.Counter
 

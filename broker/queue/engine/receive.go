@@ -243,6 +243,12 @@ func (s *pollSet) add(r *Receiver) bool {
 	return true
 }
 
+func (s *pollSet) empty() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.polls) == 0
+}
+
 // remove reports whether the set had r.
 func (s *pollSet) remove(r *Receiver) bool {
 	s.mu.Lock()

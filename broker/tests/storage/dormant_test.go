@@ -239,18 +239,6 @@ func TestOperatorsReachDormantQueues(t *testing.T) {
 func TestDormantQueuesOpenWhenTheClusterChanges(t *testing.T) {
 	t.Parallel()
 	for name, change := range map[string]func(*rig.Disks){
-		"the leader's node stops": func(d *rig.Disks) {
-			d.Stop(0)
-			d.AwaitLive("q", "another node leads", func(l status.Live) bool { return l.Leader != "n1" && l.Ready == 1 })
-			d.Start(0)
-			if live, leads := d.Nodes[0].Live(d.Queue("q").Metadata.UID); leads && rig.ReplicaOf(d.Nodes[0], "q") == nil {
-				d.T.Errorf("the former leader reports %+v from its summary", live)
-			}
-		},
-		"a follower's node stays away": func(d *rig.Disks) {
-			d.Stop(2)
-			d.Until("the queue is degraded", func() bool { return d.Queue("q").Status.Phase == control.Degraded })
-		},
 		"a node joins":   func(d *rig.Disks) { d.Join("n4") },
 		"a disk is full": func(d *rig.Disks) { d.Full(1) },
 	} {

@@ -18,7 +18,8 @@ type Settings struct {
 	WallClock    func() time.Time // the node's time of day
 	VersionLimit uint32           // the highest cluster version that the node supports
 	DebtMax      int64            // the debt of a quota or a rate over AMQP
-	DormantFrom  int              // the number of replicas from which a start leaves idle ones closed
+	DormantFrom  int              // the number of replicas from which a node leaves idle ones closed
+	OpenMax      int              // the number of open replicas above which idle ones close within seconds
 	// FirstEntries are the commands with which the control log of a new cluster begins, as if an earlier release had
 	// founded it. With seeds, they may only raise the version.
 	FirstEntries [][]byte

@@ -33,6 +33,9 @@ func (n *File) Validate(config string) (data string, err error) {
 	if err := n.CheckConnectorDir(config, data); err != nil {
 		return "", err
 	}
+	if n.CloseIdleAfter != nil && *n.CloseIdleAfter == 0 {
+		return "", errors.New("closeIdleAfter: 0s is below 2s; to keep replicas open, give a long time, such as 365d")
+	}
 	if n.FlushInterval != nil && *n.FlushInterval == 0 { // the broker checks the other values
 		return "", errors.New("flushInterval: 0s is not between 100ms and 1m; to flush before every confirmation, give " +
 			"the queue the durability flushed")

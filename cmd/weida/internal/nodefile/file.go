@@ -62,6 +62,8 @@ type File struct {
 	WatermarkDir string `yaml:"watermarkDir,omitempty"`
 	// Connectors lets this node run connectors that name files.
 	Connectors *Connectors `yaml:"connectors,omitempty"`
+	// CloseIdleAfter is broker.Config.CloseIdleAfter.
+	CloseIdleAfter *control.Duration `yaml:"closeIdleAfter,omitempty"`
 	// Scrub configures the background search for damage.
 	Scrub *Scrub `yaml:"scrub,omitempty"`
 	// FlushInterval bounds how long a replica of a written queue waits to flush; 1s by default.

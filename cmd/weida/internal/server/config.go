@@ -31,6 +31,9 @@ func Config(n *nodefile.File, config string) (broker.Config, error) {
 	if n.AMQP != nil {
 		c.AMQP = amqpListenerOf(n.AMQP)
 	}
+	if n.CloseIdleAfter != nil {
+		c.CloseIdleAfter = time.Duration(*n.CloseIdleAfter)
+	}
 	if n.Scrub != nil {
 		c.ScrubBytes = n.Scrub.BytesPerSecond
 		c.ScrubEvery = max(time.Duration(n.Scrub.Every), 0)

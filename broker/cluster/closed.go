@@ -1,0 +1,279 @@
+package cluster
+
+import (
+	"errors"
+	"runtime"
+	"sync"
+	"time"
+
+	"weida/broker/cluster/dormant"
+	"weida/broker/control"
+	"weida/broker/queue/engine"
+	"weida/raftstore"
+)
+
+// crowdedPause precedes each opening for which no client waits, while many wait and the node has too many open
+// replicas. Idle ones close meanwhile, so a change of all queues needs no memory for all.
+const crowdedPause = 250 * time.Millisecond
+
+// closedReplicas has this node's replicas that are closed although nothing is wrong with them, and opens each when it is
+// asked for. They are those of the node's start, and the dormant ones.
+//
+// The reconciler leaves a queue alone while it is listed here. It then gets the replicas that have failed to open, and
+// those for which something must be destroyed, set aside or learned first.
+type closedReplicas struct {
+	replicas *Replicas
+	opened   func(uid uint64) // is called when a replica is no longer listed
+	crowd    int              // how many open replicas are too many
+	workers  int              // for each asker
+
+	awaited sync.WaitGroup // counts the replicas for which the start waits
+	opens   sync.WaitGroup // counts the calls of open that have begun
+
+	mu       sync.Mutex
+	byUID    map[uint64]*closedReplica // guarded by mu
+	dormant  dormant.Set               // those of byUID whose summaries hold; it changes under mu
+	unopened int                       // guarded by mu; counts the replicas with fromStart
+	lines    [askerKinds]line          // guarded by mu
+	running  bool                      // guarded by mu; allow was called, and stop was not
+}
+
+// asker is a kind of request for a replica. Each has workers of its own, so that long recoveries in one delay no other.
+type asker uint8
+
+const (
+	byClient asker = iota
+	byPeer
+	byDeadline
+	byRegistry // a change of the queue's record
+	inBackground
+	askerKinds
+)
+
+// line has the requests of one asker, oldest first.
+type line struct {
+	uids    []uint64
+	workers int
+}
+
+type closedReplica struct {
+	asked     [askerKinds]bool // such a request is in its line
+	begun     bool             // it is being opened
+	fromStart bool             // it has been neither open nor dormant since the node's start
+	awaited   bool             // it counts in closedReplicas.awaited
+	deadline  *time.Timer      // opens it in time for its queue's next deadline; may be nil
+
+	// of a replica that has been open in this process
+	stopping sync.WaitGroup // until it has stopped
+	past     *engine.Past   // is set when it has stopped
+}
+
+func newClosedReplicas(r *Replicas, crowd int, opened func(uid uint64)) *closedReplicas {
+	return &closedReplicas{
+		replicas: r, opened: opened, crowd: crowd, byUID: make(map[uint64]*closedReplica),
+		workers: 16 * runtime.GOMAXPROCS(0), // opening a log waits for reads of the disk
+	}
+}
+
+// allow lets requests open their replicas.
+func (s *closedReplicas) allow() {
+	s.mu.Lock()
+	s.running = true
+	s.mu.Unlock()
+	s.replicas.registry.WakeAll() // a change may have asked for its queue too early
+}
+
+// stop waits for the replicas that are being opened, and lets no other begin.
+func (s *closedReplicas) stop() {
+	s.mu.Lock()
+	s.running = false
+	for _, c := range s.byUID {
+		c.stopTimer()
+	}
+	s.mu.Unlock()
+	s.opens.Wait()
+}
+
+func (c *closedReplica) stopTimer() {
+	if c.deadline != nil {
+		c.deadline.Stop()
+	}
+}
+
+// crowded reports whether the node has too many open replicas.
+func (s *closedReplicas) crowded() bool { return s.replicas.queues.Len() >= s.crowd }
+
+// addDormant lists a replica that is about to stop. The caller passes the result to stopped.
+func (s *closedReplicas) addDormant(summary *dormant.Summary, untilDue time.Duration) *closedReplica {
+	c := new(closedReplica)
+	c.stopping.Add(1)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.byUID[summary.Group.ID] = c
+	s.makeDormantLocked(c, summary, untilDue)
+	return c
+}
+
+func (c *closedReplica) stopped(past *engine.Past) {
+	c.past = past
+	c.stopping.Done()
+}
+
+func (s *closedReplicas) makeDormantLocked(c *closedReplica, summary *dormant.Summary, untilDue time.Duration) {
+	s.dormant.Add(summary)
+	if uid := summary.Group.ID; summary.Due != 0 {
+		c.deadline = time.AfterFunc(untilDue-dormant.OpensAhead, func() { s.ask(uid, byDeadline) })
+	}
+}
+
+// withdraw ends the dormancy of a replica whose summary is wrong, and opens it in its turn.
+func (s *closedReplicas) withdraw(summary *dormant.Summary) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if uid := summary.Group.ID; s.dormant.Get(uid) == summary {
+		s.dormant.Remove(uid)
+		s.askLocked(uid, inBackground)
+	}
+}
+
+// ask has a replica opened, and reports whether it is listed. It does not block.
+func (s *closedReplicas) ask(uid uint64, kind asker) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.askLocked(uid, kind)
+}
+
+func (s *closedReplicas) askLocked(uid uint64, kind asker) bool {
+	c, l := s.byUID[uid], &s.lines[kind]
+	if c == nil || !s.running || c.begun || c.asked[kind] {
+		return c != nil
+	}
+	c.asked[kind] = true
+	l.uids = append(l.uids, uid)
+	if l.workers < s.workers {
+		l.workers++
+		go s.work(kind)
+	}
+	return true
+}
+
+// work opens the replicas of a line until it is empty.
+func (s *closedReplicas) work(kind asker) {
+	for uid, left := s.next(kind); uid != 0; uid, left = s.next(kind) {
+		if kind >= byRegistry && left > s.workers && s.crowded() {
+			time.Sleep(crowdedPause)
+		}
+		s.open(uid)
+		runtime.Gosched() // a log in the page cache opens without a wait, and requests need the CPUs too
+	}
+}
+
+// next returns the first request of a line that is not served yet, and how many follow. The uid 0 ends the worker.
+func (s *closedReplicas) next(kind asker) (uid uint64, left int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	l := &s.lines[kind]
+	for s.running && len(l.uids) > 0 {
+		uid = l.uids[0]
+		l.uids = l.uids[1:]
+		if c := s.byUID[uid]; c != nil && c.asked[kind] && !c.begun {
+			return uid, len(l.uids)
+		}
+	}
+	l.uids = nil
+	l.workers--
+	return 0, 0
+}
+
+// wantedByPeer is raftstore.HostOptions.Wanted.
+func (s *closedReplicas) wantedByPeer(g raftstore.GroupID) bool { return s.ask(uint64(g), byPeer) }
+
+// postponed is control.Options.Postponed.
+func (s *closedReplicas) postponed(uid uint64, wanted bool) bool {
+	if wanted {
+		return s.ask(uid, byRegistry)
+	}
+	return s.has(uid)
+}
+
+// has reports whether a replica is listed.
+func (s *closedReplicas) has(uid uint64) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.byUID[uid] != nil
+}
+
+// untouched reports whether a summary holds, and nobody has begun to open its replica. It waits until that has stopped.
+func (s *closedReplicas) untouched(summary *dormant.Summary) bool {
+	s.mu.Lock()
+	c := s.byUID[summary.Group.ID]
+	untouched := c != nil && !c.begun && s.dormant.Get(summary.Group.ID) == summary
+	s.mu.Unlock()
+	if untouched {
+		c.stopping.Wait()
+	}
+	return untouched
+}
+
+// open opens a replica, unless that has begun already.
+func (s *closedReplicas) open(uid uint64) {
+	c := s.begin(uid)
+	if c == nil {
+		return
+	}
+	defer s.opens.Done()
+	c.stopping.Wait()
+	r := s.replicas
+	if k, ok := r.registry.QueueOf(uid); ok && r.opensUndecided(&k) {
+		q, err := r.open(&k, r.self.replica(&k), c.past)
+		if _, logged := errors.AsType[*control.Trouble](err); err != nil && !logged {
+			r.dir.Log.Error("queue not opened", "queue", k.Metadata.Name, "err", err)
+		}
+		if err == nil && k.Status.ObservedGeneration > 0 {
+			q.SetReady()
+		}
+	}
+	awaited := s.end(uid)
+	s.opened(uid)
+	if awaited {
+		s.awaited.Done()
+	}
+}
+
+// begin returns nil unless the caller is the one to open a replica.
+func (s *closedReplicas) begin(uid uint64) *closedReplica {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	c := s.byUID[uid]
+	if c == nil || c.begun || !s.running {
+		return nil
+	}
+	c.begun = true
+	s.opens.Add(1)
+	return c
+}
+
+func (s *closedReplicas) end(uid uint64) (awaited bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	c := s.byUID[uid]
+	c.stopTimer()
+	if c.fromStart {
+		s.unopened--
+	}
+	delete(s.byUID, uid)
+	s.dormant.Remove(uid)
+	return c.awaited
+}
+
+// opensUndecided reports whether this node has a replica of a queue that needs no decision of the reconciler.
+func (r *Replicas) opensUndecided(k *control.Queue) bool {
+	uid, row := k.Metadata.UID, r.self.replica(k)
+	var retired bool
+	r.registry.Read(func(s *control.State) { retired = len(s.RetiredOf(uid)) > 0 })
+	if k.Status.Destroying || row == nil || retired || len(r.toSetAside(uid, k.Status.Placement)) > 0 {
+		return false
+	}
+	wait, err := r.mustCatchUp(k, row)
+	return err != nil || !wait
+}

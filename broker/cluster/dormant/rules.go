@@ -1,0 +1,62 @@
+package dormant
+
+import (
+	"slices"
+	"time"
+
+	"weida/broker/control"
+	"weida/broker/queue/engine"
+	"weida/raftstore"
+)
+
+// This file says when a replica may be dormant.
+
+const (
+	// ReplicasMin is the number of replicas from which a node closes idle ones. Fewer open within a second.
+	ReplicasMin = 500
+	// CloseAfter is how long a queue has to be unused before its replicas close. On a node with more than OpenMax open
+	// replicas it is CrowdedCloseAfter.
+	CloseAfter        = 2 * time.Minute
+	OpenMax           = 10_000
+	CrowdedCloseAfter = 2 * time.Second
+	// OpensAhead is how long before a deadline a replica opens. Thousands of queues may be due together.
+	OpensAhead = 30 * time.Second
+)
+
+// MayClose reports whether a queue's state lets its replica be dormant. Closing must be worth an opening.
+func MayClose(i engine.Idleness) bool { return i.Idle && (!i.Timed || i.Until > 2*OpensAhead) }
+
+// Settled reports whether the record of a queue asks nothing of its replicas. A queue that ends when it is unused, or
+// that keeps a history, changes with time.
+func Settled(k *control.Queue) bool {
+	unfinished := func(r control.Replica) bool { return (!r.Made && !r.Owner) || r.Learner || r.Lost != "" }
+	return (k.Status.Phase == control.Ready || k.Status.OnlyLacksReplicas()) && k.Status.Step == "" &&
+		k.Metadata.DeletionTimestamp == 0 && k.Status.ObservedGeneration == k.Metadata.Generation &&
+		!slices.ContainsFunc(k.Status.Placement, unfinished) && k.Spec.Lifetime == control.Lifetime{} &&
+		!k.Spec.KeepsHistory() && !k.Spec.Restoring
+}
+
+// AtRest reports whether a replica has flushed and applied its whole log, and its group is quiescent under the planned
+// leader. A leader also knows that all members have that log. Members whose nodes are down do not count.
+func AtRest(s *raftstore.Status, k *control.Queue, up func(node uint64) bool) bool {
+	m, r := s.Marks, s.Replication
+	if s.Inbox > 0 || m.Flushed != m.Written || m.Applied != m.Written {
+		return false
+	}
+	if r == nil {
+		return true
+	}
+	if k.Status.Phase != control.Ready && !slices.ContainsFunc(k.Status.Placement, isDown(up)) {
+		return false // the leader has yet to report that they are back
+	}
+	awaitsLead := func(p control.Replica) bool { return p.Lead && p.Replica != uint64(r.Leader.Replica) && up(p.Number) }
+	lags := func(p raftstore.Progress) bool {
+		return up(uint64(p.Node)) && (p.Match != m.Written || p.HeardTicks != 0 || p.Disk != 0)
+	}
+	return r.Quiesced && r.Leader.Node != 0 && r.Recovering == nil && r.Conflict == nil &&
+		!slices.ContainsFunc(k.Status.Placement, awaitsLead) && !slices.ContainsFunc(r.Progress, lags)
+}
+
+func isDown(up func(node uint64) bool) func(control.Replica) bool {
+	return func(p control.Replica) bool { return !up(p.Number) }
+}

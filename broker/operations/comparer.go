@@ -1,0 +1,212 @@
+package operations
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"weida/broker/cluster/dormant"
+	"weida/broker/control"
+	"weida/internal/host/wait"
+	"weida/raftstore"
+)
+
+// This file makes the calls that comparesummaries.go serves.
+
+const (
+	// compareEvery is the time between two looks for summaries to compare.
+	compareEvery = 500 * time.Millisecond
+	// compareTimeout limits one call, which may close compareMax replicas.
+	compareTimeout = 30 * time.Second
+	compareMax     = 5000
+	// closeTries is how often a leader asks a follower to close, before it opens again itself.
+	closeTries = 10
+)
+
+// comparedNodes records with which nodes all summaries have been compared.
+type comparedNodes struct {
+	mu     sync.Mutex
+	epochs map[uint64]uint64   // guarded by mu; the epoch of the link to each such node; nil before CompareSummaries
+	opened map[uint64][]uint64 // guarded by mu; for each node with a comparer, the uids that it has yet to take
+}
+
+// ReplicaOpened implements cluster.Config.Opened.
+func (o *Node) ReplicaOpened(uid uint64) {
+	o.compared.mu.Lock()
+	defer o.compared.mu.Unlock()
+	for node, uids := range o.compared.opened {
+		o.compared.opened[node] = append(uids, uid)
+	}
+}
+
+// takeOpened returns the uids of the replicas that have opened since the last call for a node.
+func (c *comparedNodes) takeOpened(node uint64) []uint64 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	uids := c.opened[node]
+	c.opened[node] = nil
+	return uids
+}
+
+func (c *comparedNodes) forget(node uint64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	delete(c.epochs, node)
+	delete(c.opened, node)
+}
+
+func (c *comparedNodes) begun() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.epochs != nil
+}
+
+// vouches reports whether this node reaches another, and has compared its summaries with it since their link came up.
+func (o *Node) vouches(node uint64) bool {
+	epoch, up := o.c.Host.Epoch(raftstore.NodeID(node))
+	o.compared.mu.Lock()
+	defer o.compared.mu.Unlock()
+	return up && o.compared.epochs[node] == epoch
+}
+
+// CompareSummaries runs until ctx ends. Call it after the queues are opened.
+func (o *Node) CompareSummaries(ctx context.Context) {
+	members := o.others()
+	o.compared.mu.Lock()
+	o.compared.epochs = make(map[uint64]uint64)
+	o.compared.opened = make(map[uint64][]uint64)
+	for _, node := range members {
+		o.compared.opened[node.Number()] = nil
+	}
+	o.compared.mu.Unlock()
+	var comparers sync.WaitGroup
+	defer comparers.Wait()
+	started := make(map[uint64]bool)
+	for running := o.cluster.Peers != nil; running; running = wait.Sleep(ctx, 10*compareEvery) {
+		for _, n := range o.others() {
+			if !started[n.Number()] {
+				started[n.Number()] = true
+				comparers.Go(func() { (&comparer{o: o, node: n.Number()}).run(ctx) })
+			}
+		}
+	}
+}
+
+// comparer compares this node's summaries with one other node.
+type comparer struct {
+	o       *Node
+	node    uint64
+	epoch   uint64                   // of the link
+	cursor  dormant.Cursor           // in this node's dormant replicas
+	pending map[*dormant.Summary]int // how often each was compared without a result
+	opened  []uint64                 // the uids of the replicas that have yet to be announced
+}
+
+// run ends when the node is no longer a member.
+func (c *comparer) run(ctx context.Context) {
+	defer c.o.compared.forget(c.node)
+	for member := true; member; {
+		c.opened = append(c.opened, c.o.compared.takeOpened(c.node)...)
+		if epoch, up := c.o.c.Host.Epoch(raftstore.NodeID(c.node)); up {
+			c.collect(epoch)
+			c.announce(ctx)
+			c.compare(ctx)
+		} else {
+			c.opened = nil // the node compares all when the link is back
+			c.o.registry.Read(func(s *control.State) { _, member = s.NodeOf(c.node) })
+		}
+		member = member && wait.Sleep(ctx, compareEvery)
+	}
+}
+
+// collect adds the replicas that have become dormant, or all if the link is a new one.
+func (c *comparer) collect(epoch uint64) {
+	if epoch != c.epoch {
+		c.epoch = epoch
+		c.cursor = 0
+		c.pending = nil
+	}
+	changes := c.o.cluster.DormantSet.Since(c.cursor)
+	c.cursor = changes.Next
+	if len(c.pending) == 0 || changes.Reset {
+		c.pending = make(map[*dormant.Summary]int) // an empty map keeps its memory
+	}
+	for _, change := range changes.List {
+		if change.Dormant && change.Summary.HasMember(c.node) {
+			c.pending[change.Summary] = 0
+		} else {
+			delete(c.pending, change.Summary)
+		}
+	}
+}
+
+// announce tells the node of the replicas that have opened, as soon as they know another leader.
+func (c *comparer) announce(ctx context.Context) {
+	request, count := dormantEnds{Node: c.o.number()}, min(len(c.opened), 2*compareMax)
+	var leaderless []uint64
+	for _, uid := range c.opened[:count] {
+		q := c.o.openQueue(uid)
+		if q == nil || !q.Replicated() {
+			continue
+		}
+		switch uint64(q.Leadership().Leader.Node) {
+		case 0:
+			leaderless = append(leaderless, uid)
+		case c.node, c.o.number(): // Raft has reached the node, or will
+		default:
+			request.Open = append(request.Open, openEnd(new(q.Group().Status())))
+		}
+	}
+	if len(request.Open) == 0 || c.ask(ctx, request) != nil {
+		c.opened = slices.Concat(c.opened[count:], leaderless)
+	}
+}
+
+// ask returns nil unless the node has compared the request.
+func (c *comparer) ask(ctx context.Context, request dormantEnds) *comparison {
+	ctx, cancel := context.WithTimeout(ctx, compareTimeout)
+	defer cancel()
+	if reply, err := compareEnds.on(ctx, c.o, c.node, request); err == nil && !reply.Starting {
+		return &reply
+	}
+	return nil
+}
+
+// compare leaves the summaries pending for which the node has given no final answer.
+func (c *comparer) compare(ctx context.Context) {
+	for batch := range slices.Chunk(slices.Collect(maps.Keys(c.pending)), compareMax) {
+		request := dormantEnds{Node: c.o.number()}
+		for _, s := range batch {
+			request.Ends = append(request.Ends, endOf(s))
+		}
+		reply := c.ask(ctx, request)
+		if reply == nil {
+			return
+		}
+		c.settle(batch, reply)
+	}
+	c.o.compared.mu.Lock()
+	defer c.o.compared.mu.Unlock()
+	c.o.compared.epochs[c.node] = c.epoch
+}
+
+func (c *comparer) settle(batch []*dormant.Summary, reply *comparison) {
+	slices.Sort(reply.Outdated)
+	slices.Sort(reply.Unclosed)
+	for _, s := range batch {
+		_, outdated := slices.BinarySearch(reply.Outdated, s.Group.ID)
+		_, unclosed := slices.BinarySearch(reply.Unclosed, s.Group.ID)
+		switch {
+		case outdated:
+			c.o.cluster.Withdraw(s)
+		case unclosed && c.pending[s] < closeTries:
+			c.pending[s]++
+			continue
+		case unclosed, s.Misses(c.node):
+			c.o.cluster.OpenDormant(s)
+		}
+		delete(c.pending, s)
+	}
+}

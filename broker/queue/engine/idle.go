@@ -1,0 +1,104 @@
+package engine
+
+import (
+	"sync/atomic"
+	"time"
+
+	"weida/broker/queue"
+)
+
+// A node closes the replica of an idle queue, and opens it again when it is needed. This file says when a queue is
+// idle, and carries its clock from one opening to the next.
+
+// Idleness says whether a queue stays as it is without a client.
+type Idleness struct {
+	Idle  bool
+	Timed bool          // it has a deadline
+	Until time.Duration // the time until that deadline
+}
+
+// Idleness reports a queue as idle if nothing but a deadline can change it, and it has nothing to tell an operator.
+// It does not look at the log, and idle producers do not count.
+func (q *Queue) Idleness() (i Idleness) {
+	var deadline uint64
+	q.Read(func(s *queue.State) {
+		deadline, i.Timed = s.NextDeadline()
+		_, _, paused := s.Paused()
+		losses, _ := s.Losses()
+		counts := s.Counts()
+		i.Idle = !paused && s.Consumers() == 0 && !s.Leased() && s.Moving() == 0 && counts.Unsettled == 0 &&
+			counts.Dead == 0 && losses == s.AcknowledgedLosses()
+	})
+	if !i.Idle {
+		return Idleness{}
+	}
+	l := q.leftovers(0)
+	i.Idle = !l.attached && len(l.unsubscribe) == 0 && !q.MoveDue() && q.Stats().Consumers == 0
+	if i.Timed {
+		i.Until = Duration(deadline - min(deadline, q.Time()))
+	}
+	return i
+}
+
+// usage records the requests that have found a queue, so that it is not closed under one.
+type usage struct {
+	marked atomic.Bool
+	calls  atomic.Int32
+}
+
+// MarkUsed notes that a request is about to use the queue.
+func (q *Queue) MarkUsed() { q.usage.marked.Store(true) }
+
+// BeginCall makes the queue count as used until end is called. Unlike a stream, a call does not delay a deletion.
+func (q *Queue) BeginCall() (end func()) {
+	q.usage.calls.Add(1)
+	return func() { q.usage.calls.Add(-1) }
+}
+
+// TakeUsed reports whether the queue was marked since the last call, or has a stream, a poll, a call or a proposal.
+func (q *Queue) TakeUsed() bool {
+	if q.usage.marked.Swap(false) || q.usage.calls.Load() > 0 || q.Stats() != (Stats{}) {
+		return true
+	}
+	term := q.Leadership().Local
+	return term != nil && !term.polls.empty()
+}
+
+// Past is what a stopped replica leaves to the next one of its queue in the same process.
+type Past struct {
+	clock   pastClock
+	live    reading
+	session uint64 // the last number that was used
+}
+
+// Past is called after Stop.
+func (q *Queue) Past() *Past {
+	c := &q.clock
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return &Past{
+		clock: pastClock{c.last, c.now, c.fromWall, c.missed, c.assumed}, live: c.live, session: q.sessions.last.Load(),
+	}
+}
+
+// Continue is called before the group of q is opened. Queue time then goes on by the monotonic clock, and needs no wall
+// clock.
+func (q *Queue) Continue(p *Past) {
+	q.sessions.skipTo(p.session)
+	q.clock.mu.Lock()
+	defer q.clock.mu.Unlock()
+	q.clock.earlier = &p.clock
+	q.clock.live = p.live
+}
+
+// wallSteppedWhileClosed reports whether the replica was opened again, and the time of day is no longer what the last
+// Tick implies.
+func (c *queueClock) wallSteppedWhileClosed() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.earlier == nil || c.earlier.last != c.last {
+		return false
+	}
+	off := c.wall().UnixMilli() - c.last.wallAt(c.readLocked(c.source.Now()))
+	return c.last.doubted() || max(off, -off) > stampEvery.Milliseconds()
+}
