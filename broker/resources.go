@@ -79,7 +79,7 @@ func (n *Node) Health() status.Health { return n.ops.Health() }
 func (n *Node) Counters() status.Counters { return n.ops.Counters() }
 
 // Local returns what this node knows of its groups.
-func (n *Node) Local() status.Facts { return n.ops.Local() }
+func (n *Node) Local() status.Facts { return n.ops.LocalInFull() }
 
 // Others asks the other nodes for their facts. For one that does not answer before ctx ends, Why says so.
 func (n *Node) Others(ctx context.Context) []status.Facts { return n.ops.Others(ctx) }

@@ -1,10 +1,11 @@
 package admin
 
 import (
-	"cmp"
+	"maps"
 	"sync"
 
 	"weida/broker/api/status"
+	"weida/broker/control"
 )
 
 // flows count the messages that passed through a queue.
@@ -31,38 +32,46 @@ func flowsOf(l status.Live) flows {
 // A queue that existed before the first scrape is counted from that scrape, because its earlier flows may be from
 // before a restart. A later queue is counted from zero.
 type tally struct {
-	mu    sync.Mutex
-	since uint64 // the registry's version at the first scrape; 0 before it
-	last  map[uint64]flows
-	sum   flows
+	mu     sync.Mutex
+	since  uint64 // the registry's version at the first scrape; 0 before it
+	last   map[uint64]flows
+	pruned uint64 // the registry's version when the deleted queues were removed from last
+	sum    flows
 }
 
-// add reads all queues and returns the current sums. It calls visit for each queue that the node serves.
-func (t *tally) add(n Node, reg *status.Registry, visit func(status.Live)) (status.Sums, flows) {
+// add reads the queues that the node serves, and returns the current sums. It calls visit for each.
+func (t *tally) add(n Node, reg *status.Registry, visit func(uid uint64, l status.Live)) (status.Sums, flows) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.since = cmp.Or(t.since, reg.Version)
-	last := make(map[uint64]flows, len(t.last))
-	s := status.SumQueues(reg.Queues, func(uid uint64) (status.Live, bool) {
-		before, seen := t.last[uid]
-		l, ok := n.Live(uid)
-		if !ok {
-			if seen {
-				last[uid] = before
-			}
-			return l, false
-		}
-		visit(l)
-		now := flowsOf(l)
-		if !seen && uid <= t.since {
-			before = now
-		}
-		t.sum.add(before, now)
-		last[uid] = now
-		return l, true
+	if t.since == 0 {
+		t.since = reg.Version
+		t.last = make(map[uint64]flows)
+	}
+	s := status.SumQueues(reg.Queues, func(yield func(uint64, status.Live) bool) {
+		n.Served()(func(uid uint64, l status.Live) bool {
+			visit(uid, l)
+			t.count(uid, flowsOf(l))
+			return yield(uid, l)
+		})
 	})
-	t.last = last
+	if t.pruned != reg.Version {
+		n.ReadState(func(state *control.State) {
+			maps.DeleteFunc(t.last, func(uid uint64, _ flows) bool { return state.QueueName(uid) == "" })
+		})
+		t.pruned = reg.Version
+	}
 	return s, t.sum
+}
+
+func (t *tally) count(uid uint64, now flows) {
+	before, seen := t.last[uid]
+	if !seen && uid <= t.since {
+		before = now
+	}
+	if !seen || now != before {
+		t.sum.add(before, now)
+		t.last[uid] = now
+	}
 }
 
 // add adds the increase from before to now. A count that decreased belongs to a log that lost its tail, and adds

@@ -183,7 +183,7 @@ func TestFlowsNeverFall(t *testing.T) {
 	look := func(want flows) {
 		t.Helper()
 		reg := r.Registry()
-		if _, got := now.add(r, &reg, func(status.Live) {}); got != want {
+		if _, got := now.add(r, &reg, func(uint64, status.Live) {}); got != want {
 			t.Errorf("counted %+v, want %+v", got, want)
 		}
 	}

@@ -27,10 +27,15 @@ func sumsOf(o *observer, changes *changeLimits, turnedAway func() uint64, option
 			e.put("weida_bindings_stopped", float64(stopped.Count), stopped.Exchange)
 		}
 		emitQuotas(e, reg.Quotas)
-		noticed := make(map[string]int)
-		sums, flows := t.add(o.node, &reg, func(l status.Live) { emitFirstNotices(e, noticed, &l) })
+		noticed, waiting := make(map[string]int), make(map[uint64]uint64)
+		sums, flows := t.add(o.node, &reg, func(uid uint64, l status.Live) {
+			emitFirstNotices(e, noticed, &l)
+			if l.DeadLetterTrouble != "" {
+				waiting[uid] = l.Dead
+			}
+		})
 		emitSums(e, sums, flows)
-		emitWaitingDeadLetters(e, o.node, reg.Queues, sums.DeadLetterTroubled)
+		emitWaitingDeadLetters(e, reg.Queues, waiting)
 		emitPhases(e, "weida_connectors", status.SumConnectors(reg.Connectors))
 		emitConnectors(e, o.node.Connectors())
 
@@ -151,12 +156,12 @@ func emitLink(e emit, l *status.LinkCounters) {
 // waitingQueuesMax bounds the series of weida_dead_letters_waiting, so that they do not grow with the queues.
 const waitingQueuesMax = 20
 
-// emitWaitingDeadLetters names the first queues that cannot move their dead messages. troubled is how many there are.
-func emitWaitingDeadLetters(e emit, n Node, queues []control.Queue, troubled int) {
-	left := min(troubled, waitingQueuesMax)
+// emitWaitingDeadLetters names the first queues that cannot move their dead messages. waiting counts those by uid.
+func emitWaitingDeadLetters(e emit, queues []control.Queue, waiting map[uint64]uint64) {
+	left := min(len(waiting), waitingQueuesMax)
 	for i := 0; i < len(queues) && left > 0; i++ {
-		if l, ok := n.Live(queues[i].Metadata.UID); ok && l.DeadLetterTrouble != "" {
-			e.count("weida_dead_letters_waiting", l.Dead, queues[i].Metadata.Name)
+		if dead, ok := waiting[queues[i].Metadata.UID]; ok {
+			e.count("weida_dead_letters_waiting", dead, queues[i].Metadata.Name)
 			left--
 		}
 	}

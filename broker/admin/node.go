@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"iter"
 	"time"
 
 	"weida/broker/admin/httpapi"
@@ -31,12 +32,20 @@ type Node interface {
 	Done() <-chan struct{}
 	// Live is what this node knows of a queue's run time, by uid; false if it does not serve it.
 	Live(uid uint64) (status.Live, bool)
+	// Served yields Live for each queue that the node serves, once and in no order. Live.Leader may be left out.
+	Served() iter.Seq2[uint64, status.Live]
 	// Health returns the problems that the node sees in itself.
 	Health() status.Health
+	// OwnHealth is Health without the problems of queues.
+	OwnHealth() status.Health
+	// Waiting returns facts with only the time, and the groups that have proposals waiting.
+	Waiting() status.Facts
 	// Counters are the node's counters since it started.
 	Counters() status.Counters
-	// Local is what this node knows of its groups.
+	// Local is what this node knows of its groups. It reports most dormant replicas briefly.
 	Local() status.Facts
+	// LocalInFull is Local with all replicas in Groups.
+	LocalInFull() status.Facts
 	// Others asks the other nodes for their facts. For a node that does not answer before ctx ends, Facts.Why says so.
 	Others(ctx context.Context) []status.Facts
 	// Transfer moves a group's leadership to another node. If the leader is not on this node, the request is forwarded

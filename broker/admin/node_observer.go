@@ -8,12 +8,15 @@ import (
 	"weida/broker/admin/httpapi"
 	"weida/broker/api/status"
 	"weida/broker/control"
+	"weida/broker/control/feature"
+	"weida/internal/lists"
 )
 
 // factsTimeout limits the wait for the other nodes' facts.
 const factsTimeout = 2 * time.Second
 
-// factsTimePerQueue is added for each queue that the facts cover, so that a busy node does not look unreachable.
+// factsTimePerQueue is added for each queue that the facts cover in full, so that a busy node does not look
+// unreachable.
 const factsTimePerQueue = 500 * time.Microsecond
 
 // observer reads the state of the node and its cluster. All routes share one, because stalls show only over several
@@ -27,7 +30,7 @@ type observer struct {
 func (o *observer) local() *status.Cluster {
 	facts := o.node.Local()
 	o.stalls.Note(&facts)
-	return &status.Cluster{Now: facts.At - facts.ClockOffsetMS, Registry: o.node.Registry(), Facts: []status.Facts{facts}}
+	return clusterOf(o.node.Registry(), []status.Facts{facts})
 }
 
 // cluster returns a cluster with the facts of all nodes.
@@ -36,7 +39,11 @@ func (o *observer) cluster(ctx context.Context) *status.Cluster {
 }
 
 func (o *observer) addOthers(ctx context.Context, k *status.Cluster) *status.Cluster {
-	ctx, cancel := context.WithTimeout(ctx, factsTimeout+time.Duration(len(k.Registry.Queues))*factsTimePerQueue)
+	inFull := len(k.Registry.Queues)
+	if k.Registry.ClusterVersion >= feature.BriefReports {
+		inFull -= lists.Sum(k.Facts[0].Dormant, func(part []status.DormantReplica) int { return len(part) })
+	}
+	ctx, cancel := context.WithTimeout(ctx, factsTimeout+time.Duration(max(inFull, 0))*factsTimePerQueue)
 	defer cancel()
 	k.Facts = append(k.Facts, o.node.Others(ctx)...)
 	if now := o.node.Registry(); now.Version != k.Registry.Version {
@@ -45,16 +52,20 @@ func (o *observer) addOthers(ctx context.Context, k *status.Cluster) *status.Clu
 	return k
 }
 
-// withoutEnded returns a copy of a list without the temporary queues whose deletion has begun since it was read. Their
-// nodes may have reported them as gone already.
+// withoutEnded returns a list without the temporary queues whose deletion has begun since it was read. Their nodes
+// may have reported them as gone already. It does not change the list.
 func withoutEnded(list []control.Queue, now *status.Registry) []control.Queue {
-	return slices.DeleteFunc(slices.Clone(list), func(q control.Queue) bool {
+	ended := func(q control.Queue) bool {
 		if q.Spec.Lifetime == (control.Lifetime{}) || q.Metadata.DeletionTimestamp != 0 {
 			return false
 		}
 		i, found := queues.find(now, q.Metadata.Name)
 		return !found || now.Queues[i].Metadata.UID != q.Metadata.UID || now.Queues[i].Metadata.DeletionTimestamp != 0
-	})
+	}
+	if !slices.ContainsFunc(list, ended) {
+		return list
+	}
+	return slices.DeleteFunc(slices.Clone(list), ended)
 }
 
 // groupFacts returns the facts of all nodes, this one first. They cover at least one group.
@@ -67,10 +78,12 @@ func (o *observer) groupFacts(ctx context.Context, group uint64) []status.Facts 
 }
 
 // health returns the node's own problems, and its stalled groups.
-func (o *observer) health() status.Health {
-	health, local := o.node.Health(), o.node.Local()
-	o.stalls.Note(&local)
-	return status.WithStalls(health, local.Groups)
+func (o *observer) health() status.Health { return o.withStalls(o.node.Health()) }
+
+func (o *observer) withStalls(health status.Health) status.Health {
+	waiting := o.node.Waiting()
+	o.stalls.Note(&waiting)
+	return status.WithStalls(health, waiting.Groups)
 }
 
 // presenter collects the nodes' facts for a response with the resources of reg.
@@ -94,7 +107,20 @@ func (o *observer) queuePresenter(ctx context.Context, reg status.Registry, i in
 // clusterOfQueue returns a cluster that has only the queue reg.Queues[i], with the facts of all nodes.
 func (o *observer) clusterOfQueue(ctx context.Context, reg status.Registry, i int) *status.Cluster {
 	reg.Queues = reg.Queues[i : i+1]
-	facts := o.groupFacts(ctx, reg.Queues[0].Metadata.UID)
+	return clusterOf(reg, o.groupFacts(ctx, reg.Queues[0].Metadata.UID))
+}
+
+// clusterOfGroup is clusterOfQueue for the name of a group. It has no queue if the group is not that of a queue.
+func (o *observer) clusterOfGroup(ctx context.Context, group string) *status.Cluster {
+	reg := o.node.Registry()
+	if i, found := status.FindGroup(&reg, group); found {
+		return o.clusterOfQueue(ctx, reg, i)
+	}
+	reg.Queues = nil
+	return clusterOf(reg, o.groupFacts(ctx, status.ControlID))
+}
+
+func clusterOf(reg status.Registry, facts []status.Facts) *status.Cluster {
 	return &status.Cluster{Now: facts[0].At - facts[0].ClockOffsetMS, Registry: reg, Facts: facts}
 }
 

@@ -4,6 +4,8 @@ import (
 	"context"
 	"encoding/json"
 	"io"
+	"iter"
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -190,6 +192,20 @@ func (r *rig) Live(uid uint64) (status.Live, bool) {
 	return l, ok
 }
 
+func (r *rig) Served() iter.Seq2[uint64, status.Live] {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	served := maps.Clone(r.live)
+	maps.DeleteFunc(served, func(uid uint64, _ status.Live) bool { return r.state.QueueName(uid) == "" })
+	return maps.All(served)
+}
+
+func (r *rig) OwnHealth() status.Health {
+	return status.Health{Alive: r.health.Alive, Ready: r.health.Ready}
+}
+
+func (r *rig) Waiting() status.Facts     { return r.local }
+func (r *rig) LocalInFull() status.Facts { return r.local }
 func (r *rig) Health() status.Health     { return r.health }
 func (r *rig) Counters() status.Counters { return r.counters }
 

@@ -89,7 +89,7 @@ func (s *infoRoutes) status(c *httpapi.Call) (status.Status, error) {
 	return status.Status{
 		Node: s.options.Node, Version: s.options.Version, ResourceVersion: reg.Version,
 		Alive: first(health.Alive), Ready: first(health.Ready), QueueProblems: first(health.Queues),
-		Queues: status.SumQueues(reg.Queues, s.node.Live), Connectors: status.SumConnectors(reg.Connectors),
+		Queues: status.SumQueues(reg.Queues, s.node.Served()), Connectors: status.SumConnectors(reg.Connectors),
 		Counters: s.node.Counters(), Messages: s.messages.Serves(c),
 	}, nil
 }
@@ -123,12 +123,12 @@ func first(problems []status.Problem) []status.Problem {
 }
 
 func (s *infoRoutes) livez(w http.ResponseWriter, c *httpapi.Call) error {
-	return answerHealth(w, c, s.health().Alive)
+	return answerHealth(w, c, s.withStalls(s.node.OwnHealth()).Alive)
 }
 
 // readyz reports the ready problems, and the alive ones too: a node that needs a restart is not ready.
 func (s *infoRoutes) readyz(w http.ResponseWriter, c *httpapi.Call) error {
-	health := s.health()
+	health := s.withStalls(s.node.OwnHealth())
 	return answerHealth(w, c, slices.Concat(health.Alive, health.Ready))
 }
 

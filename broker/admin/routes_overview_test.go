@@ -52,7 +52,8 @@ func newClusterNode(t *testing.T, queues int) *clusterNode {
 func (n *clusterNode) Registry() status.Registry { return n.Cluster.Registry }
 
 func (n *clusterNode) RegistryOfName(string) status.Registry { return n.Registry() }
-func (n *clusterNode) Local() status.Facts       { return n.Facts[0] }
+func (n *clusterNode) LocalInFull() status.Facts             { return n.Facts[0] }
+func (n *clusterNode) Local() status.Facts                   { return n.Facts[0] }
 
 func (n *clusterNode) Others(ctx context.Context) []status.Facts {
 	n.gathered++

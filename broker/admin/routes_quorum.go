@@ -6,7 +6,9 @@ import (
 	"errors"
 	"io"
 	"log/slog"
+	"math"
 	"net/http"
+	"strconv"
 
 	"github.com/go-json-experiment/json/jsontext"
 
@@ -31,6 +33,9 @@ func (s *quorumRoutes) routes() []httpapi.Route {
 		httpapi.JSON(redacting(s.clusterStatus, redactCluster), httpapi.Route{
 			Method: "GET", Path: "/v1/cluster", Needs: httpapi.ClusterViewer,
 			Summary: "the state of all nodes and groups, the worst first",
+			Params: []httpapi.Param{
+				{Name: "dormant", Doc: "list at most this many of the dormant queues that are in the same state"},
+			},
 		}),
 		httpapi.JSON(redacting(s.localFacts, redactFacts), httpapi.Route{
 			Method: "GET", Path: "/v1/local/groups", Needs: httpapi.ClusterViewer,
@@ -71,11 +76,18 @@ func (s *quorumRoutes) routes() []httpapi.Route {
 }
 
 func (s *quorumRoutes) clusterStatus(c *httpapi.Call) (status.ClusterStatus, error) {
-	return s.cluster(c.Context()).Status(), nil
+	most, err := strconv.Atoi(cmp.Or(c.Query["dormant"], strconv.Itoa(math.MaxInt)))
+	if err != nil || most < 1 {
+		return status.ClusterStatus{}, httpapi.Bad("dormant is a whole number above 0, not %q",
+			status.Clip(c.Query["dormant"]))
+	}
+	return s.cluster(c.Context()).BriefStatus(most), nil
 }
 
 func (s *quorumRoutes) localFacts(*httpapi.Call) (status.Facts, error) {
-	return s.local().Facts[0], nil
+	facts := s.node.LocalInFull()
+	s.stalls.Note(&facts)
+	return facts, nil
 }
 
 // judging returns a route that applies a rule to the facts of all nodes.
@@ -173,7 +185,7 @@ func (s *quorumRoutes) transfer(c *httpapi.Call) (a status.TransferResponse, err
 		return a, err
 	}
 	defer s.changes.end(c)
-	t, err := status.PlanTransfer(s.cluster(c.Context()), q)
+	t, err := status.PlanTransfer(s.clusterOfGroup(c.Context(), q.Group), q)
 	if err != nil {
 		return a, refusedByRule(err)
 	}
@@ -226,7 +238,7 @@ func (s *quorumRoutes) recoverQueue(c *httpapi.Call) (a status.RecoverResponse, 
 		return a, err
 	}
 	defer s.changes.end(c)
-	a, command, err := status.PlanRecovery(s.cluster(c.Context()), q.Group)
+	a, command, err := status.PlanRecovery(s.clusterOfGroup(c.Context(), q.Group), q.Group)
 	a.DryRun = dry
 	switch {
 	case err != nil:

@@ -153,12 +153,11 @@ func (r *Replicas) divergence(open *engine.Queue, group, replica uint64) (status
 
 // Divergences lists this node's diverged replicas of the given queues and of the control group, and those that differ
 // from another while no majority has decided.
-func (r *Replicas) Divergences(queues []control.Queue) (list []status.Divergence) {
+func (r *Replicas) Divergences(queues []*control.Queue) (list []status.Divergence) {
 	if d, ok := r.groupDivergence(r.registry.Group()); ok {
 		list = append(list, d)
 	}
-	for i := range queues {
-		k := &queues[i]
+	for _, k := range queues {
 		row := r.self.replica(k)
 		if row == nil {
 			continue

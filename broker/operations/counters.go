@@ -45,7 +45,7 @@ func (o *Node) Counters() status.Counters {
 	}
 	out.Damaged, out.SetAside = o.cluster.Replicas.Damage.Counts()
 	out.LastDataLoss = o.cluster.Replicas.LossTimes.Latest(o.hasOpenLoss)
-	for _, q := range o.cluster.Queues.All() {
+	for _, q := range o.cluster.Queues.Unsorted() {
 		if r := q.Group().Status().Replication; r != nil && r.Recovering != nil {
 			out.Recovering++
 		}

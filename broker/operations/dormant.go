@@ -6,8 +6,7 @@ import (
 
 	"weida/broker/api/status"
 	"weida/broker/cluster/dormant"
-	"weida/broker/control"
-	"weida/internal/lists"
+	"weida/broker/operations/dormantparts"
 )
 
 // This file answers for dormant replicas from their summaries, so that monitoring opens none.
@@ -16,51 +15,41 @@ import (
 func (o *Node) dormantGroup(s *dormant.Summary) status.Group {
 	g := s.Group
 	g.Dormant = true
-	if live, leads := o.dormantLive(s); leads {
+	g.Live = nil
+	if live, answers := o.dormantLive(s); answers {
 		g.Live = &live
 	}
 	return g
 }
 
 // dormantLive is Live for a dormant replica. s may be nil.
-func (o *Node) dormantLive(s *dormant.Summary) (_ status.Live, leads bool) {
-	if s == nil || !s.Leads() || !o.reachesMajority(s.Group.Replication) {
+func (o *Node) dormantLive(s *dormant.Summary) (_ status.Live, answers bool) {
+	if s == nil {
 		return status.Live{}, false
 	}
-	live := *s.Group.Live
-	live.Leader = o.c.Name
-	live.Refused = 0 // it counts from the start
-	if live.OldestAgeSeconds > 0 {
-		live.OldestAgeSeconds += max(o.cluster.Clocks.Own().Sub(time.UnixMilli(s.At)), 0).Seconds()
-		live.OldestReadyAgeSeconds = live.OldestAgeSeconds // a dormant queue has only ready messages
+	r := dormantparts.BriefOf(s)
+	if !o.links().Answers(dormantparts.MembersOf(s), &r) {
+		return status.Live{}, false
 	}
+	live := r.LiveAt(o.cluster.Clocks.Own().UnixMilli())
+	live.Leader = o.c.Name
 	setNotices(&live, s.Group.Queue, o.defaultsNotices(s.Group.Queue))
 	return live, true
 }
 
-// reachesMajority reports whether this node has links to a majority of a dormant group. An open leader would step down
-// otherwise. r is nil for a queue with one replica.
-func (o *Node) reachesMajority(r *status.Replication) bool {
-	if r == nil {
-		return true
+// dormantCounts is polledCounts for the counts of a dormant replica.
+func dormantCounts(uid uint64, l *status.Live) status.QueueCounts {
+	return status.QueueCounts{
+		UID: uid, Term: l.Term, Ready: l.Ready, Delayed: l.Delayed, Dead: l.Dead, In: l.In, Accepted: l.Accepted,
+		Failed: l.Released + l.Rejected + l.TimedOut, Dormant: true,
 	}
-	reached := func(m status.Replica) bool { return m.Replica == r.Self || o.vouches(m.Node) }
-	return 2*lists.Count(r.CurrentMembers, reached) > len(r.CurrentMembers)
 }
 
-// dormantCounts is polledCounts for a dormant replica. s may be nil.
-func dormantCounts(s *dormant.Summary, k *control.Queue, reached []uint64) (_ status.QueueCounts, leads bool) {
-	if s == nil || !s.Leads() || !hasMajority(k.Status.Placement, reached) {
-		return status.QueueCounts{}, false
-	}
-	l := s.Group.Live
-	counts := status.QueueCounts{
-		UID: s.Group.ID, Term: l.Term, Ready: l.Ready, Delayed: l.Delayed, Dead: l.Dead, In: l.In, Accepted: l.Accepted,
-		Failed: l.Released + l.Rejected + l.TimedOut,
-	}
-	counts.Earlier = new(counts) // all its rates are 0
-	counts.WindowMS = summaryPoll.Milliseconds()
-	return counts, true
+// withZeroRates returns the counts of a dormant queue with the earlier counts that release 0.7.0 needs for its rates.
+func withZeroRates(counts status.QueueCounts) status.QueueCounts {
+	counts.Earlier = new(counts)
+	counts.WindowMS = time.Second.Milliseconds()
+	return counts
 }
 
 // wakeWait limits the wait for the leader of a dormant queue. It ends before a caller asks the next node.

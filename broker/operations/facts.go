@@ -6,7 +6,10 @@ import (
 	"time"
 
 	"weida/broker/api/status"
+	"weida/broker/cluster/dormant"
 	"weida/broker/control"
+	"weida/broker/control/feature"
+	"weida/broker/operations/dormantparts"
 	"weida/broker/queue"
 	"weida/broker/queue/engine"
 	"weida/internal/host/wait"
@@ -16,16 +19,38 @@ import (
 
 // Live implements admin.Node.
 func (o *Node) Live(uid uint64) (status.Live, bool) {
-	summary := o.cluster.Dormant(uid) // first, so that a replica which opens meanwhile is not missed
-	q := o.openQueue(uid)
-	if q == nil {
-		return o.dormantLive(summary)
+	if k, exists := o.registry.QueueOf(uid); exists {
+		return o.liveOfQueue(&k)
 	}
-	raft := q.Group().Status()
+	return status.Live{}, false
+}
+
+func (o *Node) liveOfQueue(k *control.Queue) (status.Live, bool) {
+	q, summary := o.cluster.ReplicaOf(k)
+	if q != nil {
+		raft := q.Group().Status()
+		summary = o.closedSince(&raft)
+		if summary == nil {
+			return o.leaderLive(q, &raft)
+		}
+	}
+	return o.dormantLive(summary)
+}
+
+// closedSince returns the summary of a replica that was found open, but had been closed when its status was read.
+func (o *Node) closedSince(raft *raftstore.Status) *dormant.Summary {
+	if raft.ReadOnly == nil {
+		return nil
+	}
+	return o.cluster.Dormant(uint64(raft.Group))
+}
+
+// leaderLive returns false unless an open replica leads.
+func (o *Node) leaderLive(q *engine.Queue, raft *raftstore.Status) (status.Live, bool) {
 	if raft.Role != raftstore.Owner && raft.Role != raftstore.LeaderRole {
-		return status.Live{}, false // only the leader reports these numbers
+		return status.Live{}, false
 	}
-	live := o.liveOf(q, &raft)
+	live := o.liveOf(q, raft)
 	o.addNotices(&live, q)
 	return live, true
 }
@@ -64,10 +89,21 @@ func (o *Node) liveOf(q *engine.Queue, raft *raftstore.Status) status.Live {
 const allGroups = 0
 
 // Local implements admin.Node.
-func (o *Node) Local() status.Facts { return o.facts(allGroups) }
+func (o *Node) Local() status.Facts {
+	list := o.replicas()
+	f := o.factsAbout(allGroups, list.singles)
+	f.Dormant = list.dormant.Replicas()
+	return f
+}
 
-// facts reports on the control group, and on one other group or allGroups.
-func (o *Node) facts(group uint64) status.Facts {
+// LocalInFull implements admin.Node.
+func (o *Node) LocalInFull() status.Facts { return o.facts(allGroups) }
+
+// facts reports in full on the control group, and on one other group or allGroups.
+func (o *Node) facts(group uint64) status.Facts { return o.factsAbout(group, o.queuesOf(group)) }
+
+// factsAbout is facts with the queues that it covers.
+func (o *Node) factsAbout(group uint64, records []*control.Queue) status.Facts {
 	disk := o.disk()
 	f := status.Facts{
 		Node: o.number(), Name: o.c.Name, At: o.cluster.Clocks.Own().UnixMilli(), Disk: &disk,
@@ -77,9 +113,8 @@ func (o *Node) facts(group uint64) status.Facts {
 	}
 	f.Latency, f.Kafka, f.Unopened = o.c.Latency.Histograms(), o.Ports.Kafka.Load(), o.cluster.Unopened()
 	f.Slow = string(o.slow.Sign())
-	records := o.queuesOf(group)
-	for i := range records {
-		if q, s := o.cluster.ReplicaOf(&records[i]); q != nil {
+	for _, k := range records {
+		if q, s := o.cluster.ReplicaOf(k); q != nil {
 			f.Groups = append(f.Groups, o.groupOf(q))
 		} else if s != nil {
 			f.Groups = append(f.Groups, o.dormantGroup(s))
@@ -106,6 +141,9 @@ func (o *Node) facts(group uint64) status.Facts {
 // groupOf reports on an open replica.
 func (o *Node) groupOf(q *engine.Queue) status.Group {
 	raft, counts := q.Group().Status(), q.Counts()
+	if s := o.closedSince(&raft); s != nil {
+		return o.dormantGroup(s)
+	}
 	g := status.GroupOf(raft, q.Name(), raftstore.TickEvery)
 	g.Tail = &status.Tail{Term: uint64(raft.LastTerm), Messages: counts.Present(), NextOffset: counts.In}
 	if ref := raft.Damage.Shared; ref != (raftstore.BodyRef{}) {
@@ -115,7 +153,7 @@ func (o *Node) groupOf(q *engine.Queue) status.Group {
 			}
 		})
 	}
-	if live, ok := o.Live(g.ID); ok {
+	if live, ok := o.leaderLive(q, &raft); ok {
 		g.Live = &live
 		terms := lists.Map(q.TermStarts(), func(t engine.TermStart) status.TermStart { return status.TermStart(t) })
 		if g.Replication != nil && len(terms) > 0 {
@@ -126,9 +164,13 @@ func (o *Node) groupOf(q *engine.Queue) status.Group {
 }
 
 // queuesOf returns the records of the queues that a group id selects.
-func (o *Node) queuesOf(group uint64) []control.Queue {
+func (o *Node) queuesOf(group uint64) (records []*control.Queue) {
 	if group == allGroups {
-		return o.registry.Copy().Queues
+		all := o.registry.Copy().Queues
+		for i := range all {
+			records = append(records, &all[i])
+		}
+		return records
 	}
 	k, ok := o.registry.QueueOf(group)
 	if !ok {
@@ -137,11 +179,36 @@ func (o *Node) queuesOf(group uint64) []control.Queue {
 	if o.cluster.Dormant(group) == nil {
 		o.cluster.Hasten(group)
 	}
-	return []control.Queue{k}
+	return []*control.Queue{&k}
 }
 
 // Others implements admin.Node.
-func (o *Node) Others(ctx context.Context) []status.Facts { return o.otherFacts(ctx, allGroups) }
+func (o *Node) Others(ctx context.Context) []status.Facts {
+	if o.cluster.Version() < feature.BriefReports {
+		return o.otherFacts(ctx, allGroups)
+	}
+	own := o.replicas().dormant
+	digests := own.Digests()
+	return o.askForFacts(ctx, func(node uint64) (*status.Facts, error) {
+		reply, err := readBriefFacts.on(ctx, o, node, digests)
+		if reply.Facts != nil {
+			reply.Facts.Dormant = own.Resolve(reply.Dormant)
+		}
+		return reply.Facts, err
+	})
+}
+
+// briefFacts are the facts about allGroups, without the dormant replicas that the asking node has too.
+type briefFacts struct {
+	Facts   *status.Facts      `json:"facts"`
+	Dormant dormantparts.Reply `json:"dormant"`
+}
+
+// readBriefFacts takes the digests of the asking node's dormant replicas.
+var readBriefFacts = nodeFunc("briefFacts", func(o *Node, _ context.Context, digests []uint64) (briefFacts, error) {
+	list := o.replicas()
+	return briefFacts{new(o.factsAbout(allGroups, list.singles)), list.dormant.Reply(digests, o.links())}, nil
+})
 
 // GroupFacts implements admin.Node.
 func (o *Node) GroupFacts(ctx context.Context, group uint64) []status.Facts {
@@ -157,9 +224,15 @@ var readFacts = declare(nodeCall[none, *status.Facts]{
 })
 
 func (o *Node) otherFacts(ctx context.Context, group uint64) []status.Facts {
+	return o.askForFacts(ctx, func(node uint64) (*status.Facts, error) {
+		return readFacts.forGroup(ctx, o, node, group, none{})
+	})
+}
+
+func (o *Node) askForFacts(ctx context.Context, ask func(node uint64) (*status.Facts, error)) []status.Facts {
 	return askAll(o.others(), func(node *control.Node) (f status.Facts) {
 		o.awaitFirstLink(ctx, raftstore.NodeID(node.Number()))
-		facts, err := readFacts.forGroup(ctx, o, node.Number(), group, none{})
+		facts, err := ask(node.Number())
 		if peers := o.cluster.Peers; err != nil && peers != nil {
 			err = cmp.Or(peers.Links().Outdated(raftstore.NodeID(node.Number())), err)
 			f.LastHeld = peers.Links().LastHeld(raftstore.NodeID(node.Number()))

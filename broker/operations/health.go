@@ -3,16 +3,18 @@ package operations
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"weida/broker/api/status"
 	"weida/broker/control"
 	"weida/broker/queue/engine"
+	"weida/internal/lists"
 	"weida/raftstore"
 )
 
-// Health implements admin.Node. A queue's problem never makes the node unready: a load balancer would then take the
+// OwnHealth implements admin.Node. A queue's problem never makes the node unready: a load balancer would then take the
 // node from all other queues, and usually every node at once.
-func (o *Node) Health() (h status.Health) {
+func (o *Node) OwnHealth() (h status.Health) {
 	if err := o.c.Host.Err(); err != nil {
 		h.Alive = append(h.Alive, status.Problem{
 			Object: "node", What: "storage failed: " + err.Error(),
@@ -44,8 +46,14 @@ func (o *Node) Health() (h status.Health) {
 			Remedy: "start the other nodes, or check the network; `weida status` names those that do not answer",
 		})
 	}
-	for _, k := range o.registry.Copy().Queues {
-		if what := o.queueProblem(&k); what != "" {
+	return h
+}
+
+// Health implements admin.Node.
+func (o *Node) Health() status.Health {
+	h := o.OwnHealth()
+	for _, k := range o.replicas().singles {
+		if what := o.queueProblem(k); what != "" {
 			h.Queues = append(h.Queues, status.Problem{
 				Object: "queue " + k.Metadata.Name, What: what,
 				Effect: "it takes no messages; confirmed messages stay if the disk keeps its data; other queues keep serving",
@@ -56,19 +64,36 @@ func (o *Node) Health() (h status.Health) {
 	return h
 }
 
+// Waiting implements admin.Node.
+func (o *Node) Waiting() status.Facts {
+	f := status.Facts{At: o.cluster.Clocks.Own().UnixMilli()}
+	add := func(s raftstore.Status, queue string) {
+		if s.Inbox > 0 || s.Marks.Written > s.Marks.Committed {
+			f.Groups = append(f.Groups, status.GroupOf(s, queue, raftstore.TickEvery))
+		}
+	}
+	add(o.registry.Group().Status(), "")
+	for _, q := range o.cluster.Queues.Unsorted() {
+		add(q.Group().Status(), q.Name())
+	}
+	slices.SortFunc(f.Groups, func(a, b status.Group) int { return strings.Compare(a.Queue, b.Queue) })
+	return f
+}
+
 // cutOff reports whether the node has replicated queues, and knows a leader neither of them nor of the control group.
 func (o *Node) cutOff() bool {
 	if !leaderless(new(o.registry.Group().Status())) {
 		return false
 	}
-	replicated := slices.DeleteFunc(slices.Clone(o.cluster.Queues.All()), func(q *engine.Queue) bool {
+	replicated := slices.DeleteFunc(o.cluster.Queues.Unsorted(), func(q *engine.Queue) bool {
 		return !q.Replicated()
 	})
 	led := func(q *engine.Queue) bool { return !leaderless(new(q.Group().Status())) }
 	present, reached := len(replicated) > 0, o.reachedNodes()
-	for _, s := range o.cluster.AllDormant() {
-		if k, ok := o.registry.QueueOf(s.Group.ID); ok && s.Group.Replication != nil {
-			if hasMajority(k.Status.Placement, reached) {
+	isReached := func(node uint64) bool { return slices.Contains(reached, node) }
+	for _, part := range o.replicaLists.index.Update(o.cluster.DormantSet).List {
+		if len(part.Members) > 0 {
+			if 2*lists.Count(part.Members, isReached) > len(part.Members) {
 				return false // a request would elect a leader
 			}
 			present = true
@@ -85,12 +110,15 @@ func leaderless(s *raftstore.Status) bool {
 
 // queueProblem returns why a queue takes no messages on this node although it should, or "".
 func (o *Node) queueProblem(k *control.Queue) string {
-	if k.Metadata.DeletionTimestamp != 0 || k.Spec.IsExclusive() || o.cluster.Dormant(k.Metadata.UID) != nil {
+	if k.Metadata.DeletionTimestamp != 0 || k.Spec.IsExclusive() {
 		return ""
 	}
-	if q := o.cluster.Queues.Of(k); q != nil {
+	if q, summary := o.cluster.ReplicaOf(k); summary != nil {
+		return ""
+	} else if q != nil {
 		raft := q.Group().Status()
 		switch r := raft.Replication; {
+		case o.closedSince(&raft) != nil:
 		case raft.ReadOnly != nil:
 			return raft.ReadOnly.Error()
 		case r != nil && r.Recovering != nil:

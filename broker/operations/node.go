@@ -5,7 +5,8 @@
 // node, and a leaderCall to the node that leads a queue. Either is served without the network if that is this node.
 //
 // The work behind an admin route belongs in this folder if it needs the node's parts or another node. The subfolders
-// are activity (the recent load, for charts) and latency (histograms of publishes).
+// are activity (the recent load, for charts), dormantparts (reports of closed replicas) and latency (histograms of
+// publishes).
 package operations
 
 import (
@@ -89,21 +90,22 @@ type Node struct {
 		AMQP        atomic.Pointer[amqp.Server]
 	}
 
-	c           Config
-	cluster     *cluster.Manager
-	registry    *registry.Registry
-	httpsOthers httpsDirectory
-	slow        slownode.Monitor
-	drains      clientDrains
-	usages      usageCache
-	keepers     keepers
-	searcher    *search.Searcher
-	activity    activity.Recorder
-	started     time.Time
-	linksDue    atomic.Pointer[time.Time] // set by Start
-	loanEnds    atomic.Pointer[time.Time] // see awaitBorrowers
-	loanFailed  atomic.Bool               // the last request for a loan got an error
-	compared    comparedNodes
+	c            Config
+	cluster      *cluster.Manager
+	registry     *registry.Registry
+	httpsOthers  httpsDirectory
+	slow         slownode.Monitor
+	drains       clientDrains
+	usages       usageCache
+	keepers      keepers
+	replicaLists replicaLists
+	searcher     *search.Searcher
+	activity     activity.Recorder
+	started      time.Time
+	linksDue     atomic.Pointer[time.Time] // set by Start
+	loanEnds     atomic.Pointer[time.Time] // see awaitBorrowers
+	loanFailed   atomic.Bool               // the last request for a loan got an error
+	compared     comparedNodes
 }
 
 // New returns the operations of a node.

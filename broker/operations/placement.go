@@ -51,7 +51,7 @@ func (o *Node) Usage() *placement.Usage {
 		o.cluster.Go(func(ctx context.Context) {
 			ctx, cancel := context.WithTimeout(ctx, usageTimeout)
 			defer cancel()
-			facts := o.GroupFacts(ctx, allGroups)
+			facts := append([]status.Facts{o.Local()}, o.Others(ctx)...)
 			u := (&status.Cluster{Registry: o.Registry(), Facts: facts}).Usage()
 			c.mu.Lock()
 			defer c.mu.Unlock()

@@ -7,6 +7,8 @@ import (
 
 	"weida/broker/api/status"
 	"weida/broker/control"
+	"weida/broker/control/feature"
+	"weida/broker/operations/dormantparts"
 	"weida/broker/queue/engine"
 	"weida/broker/queue/traffic"
 	"weida/broker/rabbit/amqp"
@@ -32,9 +34,10 @@ var countOne = declareOnLeader(leaderCall[none, status.QueueCounts]{
 	dormant: func(o *Node, uid uint64) (status.QueueCounts, bool) {
 		k, _ := o.registry.QueueOf(uid)
 		_, s := o.cluster.ReplicaOf(&k)
-		counts, leads := dormantCounts(s, &k, o.reachedNodes())
+		live, answers := o.dormantLive(s)
+		counts := withZeroRates(dormantCounts(uid, &live))
 		counts.Leader = o.number()
-		return counts, leads
+		return counts, answers
 	},
 })
 
@@ -45,35 +48,51 @@ func (o *Node) QueueCounts(ctx context.Context, uid uint64) (status.QueueCounts,
 	return counts, err
 }
 
+// countLed takes the digests of the asking node's dormant replicas, and leaves those out. Release 0.7.0 sends none.
 var countLed = nodeFunc("ledCounts",
-	func(o *Node, _ context.Context, _ none) ([]status.QueueCounts, error) {
-		queues, reached := o.registry.Copy().Queues, o.reachedNodes()
-		list := make([]status.QueueCounts, 0, len(queues)/max(len(reached), 1))
-		for i := range queues {
-			q, s := o.cluster.ReplicaOf(&queues[i])
-			counts, leads := dormantCounts(s, &queues[i], reached)
-			if q != nil {
-				counts, leads = polledCounts(q, &queues[i], reached)
+	func(o *Node, _ context.Context, known knownParts) (list []status.QueueCounts, _ error) {
+		replicas, links := o.replicas(), o.links()
+		for _, k := range replicas.singles {
+			if q, s := o.cluster.ReplicaOf(k); q != nil {
+				if counts, leads := polledCounts(q, k, links.Reached); leads {
+					list = append(list, counts)
+				}
+			} else if live, answers := o.dormantLive(s); answers {
+				list = append(list, withZeroRates(dormantCounts(k.Metadata.UID, &live)))
 			}
-			if leads {
-				list = append(list, counts)
+		}
+		_, others := replicas.dormant.Split(known.Digests)
+		for _, part := range others {
+			for _, r := range part.Replicas {
+				if links.Answers(part.Members, &r) {
+					list = append(list, withZeroRates(dormantCounts(r.UID, r.Live)))
+				}
 			}
 		}
 		return list, nil
 	})
 
+type knownParts struct {
+	Digests []uint64 `json:"digests,omitempty"`
+}
+
 // AllQueueCounts asks each node once for the queues that it leads. The result is by uid, and lacks the queues whose
 // leaders did not answer.
 func (o *Node) AllQueueCounts(ctx context.Context) map[uint64]*status.QueueCounts {
-	answers := askAll(o.Nodes(), func(member *control.Node) []status.QueueCounts {
-		list, _ := countLed.on(ctx, o, member.Number(), none{}) // empty after an error
+	own, members := o.replicas(), o.Nodes()
+	var known knownParts
+	if o.cluster.Version() >= feature.BriefReports {
+		known.Digests = own.dormant.Digests()
+	}
+	answers := askAll(members, func(member *control.Node) []status.QueueCounts {
+		list, _ := countLed.on(ctx, o, member.Number(), known) // empty after an error
 		now := time.Now()
 		for i := range list {
 			list[i].Leader, list[i].At = member.Number(), now
 		}
 		return list
 	})
-	all := make(map[uint64]*status.QueueCounts, len(o.registry.Copy().Queues))
+	all := make(map[uint64]*status.QueueCounts, len(own.singles)+o.cluster.DormantSet.Len())
 	for _, list := range answers {
 		for i := range list {
 			if other := all[list[i].UID]; other == nil || other.Term < list[i].Term {
@@ -81,7 +100,25 @@ func (o *Node) AllQueueCounts(ctx context.Context) map[uint64]*status.QueueCount
 			}
 		}
 	}
+	if len(known.Digests) > 0 {
+		o.addDormantCounts(all, own.dormant)
+	}
 	return all
+}
+
+// addDormantCounts adds the queues for which no node has answered, and whose counts this node has itself.
+func (o *Node) addDormantCounts(all map[uint64]*status.QueueCounts, own dormantparts.Parts) {
+	links, now := o.links(), time.Now()
+	for _, part := range own.List {
+		for _, r := range part.Replicas {
+			if leader := links.Answerer(part.Members, r.Leader); leader != 0 && r.Live != nil && all[r.UID] == nil {
+				counts := dormantCounts(r.UID, r.Live)
+				counts.Leader = leader
+				counts.At = now
+				all[r.UID] = &counts
+			}
+		}
+	}
 }
 
 // reachedNodes returns the numbers of this node and of those to which it has a link.

@@ -90,7 +90,7 @@ func (o *Node) transferNow(ctx context.Context, group, to uint64, stay bool) err
 		return err
 	}
 	if leader == 0 {
-		for _, f := range o.Others(ctx) {
+		for _, f := range o.otherFacts(ctx, group) {
 			if slices.ContainsFunc(f.Groups, func(g status.Group) bool { return g.ID == group && g.Role == status.RoleLeader }) {
 				leader = f.Node
 			}

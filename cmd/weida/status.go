@@ -73,9 +73,17 @@ type statusCommand struct {
 	out  io.Writer
 }
 
+// ask returns as much of the status as is printed.
+func (s *statusCommand) ask(ctx context.Context) (*adminclient.Cluster, error) {
+	if s.json || s.all {
+		return s.api.Cluster(ctx)
+	}
+	return s.api.BriefCluster(ctx)
+}
+
 // once prints the status and returns its exit status.
 func (s *statusCommand) once(ctx context.Context) error {
-	c, err := s.api.Cluster(ctx)
+	c, err := s.ask(ctx)
 	if err != nil {
 		return err
 	}
@@ -110,7 +118,7 @@ func (s *statusCommand) wait(ctx context.Context, state string, timeout time.Dur
 	var last error
 	progress := waitProgress{out: os.Stderr, at: time.Now()}
 	err := adminclient.Poll(deadline, func() (bool, error) {
-		now, err := s.api.Cluster(ctx) // not bound by the timeout: detecting a stopped node takes a moment
+		now, err := s.ask(ctx) // not bound by the timeout: detecting a stopped node takes a moment
 		if err != nil {
 			last = err // the node may be coming up
 			return false, nil
@@ -151,7 +159,7 @@ func (s *statusCommand) watch(ctx context.Context) error {
 	}
 	var last []byte
 	for {
-		c, err := s.api.Cluster(ctx)
+		c, err := s.ask(ctx)
 		if ctx.Err() != nil {
 			return nil
 		}
@@ -177,7 +185,6 @@ const healthyShown = 20
 
 // headline sums up a cluster's status in one line.
 func headline(c *status.ClusterStatus) string {
-	unhealthy := len(c.Groups) - c.Counts[status.Healthy]
 	away := 0
 	for i := range c.Nodes {
 		if n := &c.Nodes[i]; n.Live == nil || !n.Live.Reached {
@@ -193,8 +200,8 @@ func headline(c *status.ClusterStatus) string {
 	case unavailable > 1:
 		word = fmt.Sprintf("%d queues are unavailable", unavailable)
 	}
-	return fmt.Sprintf("%s: %d of %d groups are healthy, %d of %d nodes answer%s%s\n", word, len(c.Groups)-unhealthy,
-		len(c.Groups), len(c.Nodes)-away, len(c.Nodes), otherCauses(c), logsToOpen(c))
+	return fmt.Sprintf("%s: %d of %d groups are healthy, %d of %d nodes answer%s%s\n", word, c.Counts[status.Healthy],
+		status.GroupCount(c), len(c.Nodes)-away, len(c.Nodes), otherCauses(c), logsToOpen(c))
 }
 
 // statusText formats a cluster's status.
@@ -215,10 +222,13 @@ func statusText(c *status.ClusterStatus, all bool) []byte {
 	}
 	w := tabwriter.NewWriter(&b, 0, 8, 2, ' ', 0)
 	fmt.Fprintln(w, "HEALTH\tGROUP\tLEADER\tIN SYNC\tBEHIND\tTIME BEHIND\tTERM")
-	shown, hidden := 0, 0
+	shown, hidden, unlisted := 0, 0, 0
 	for i := range c.Groups {
 		g := &c.Groups[i]
-		if g.Health == status.Healthy {
+		if g.Health != status.Healthy {
+			unlisted += g.Unlisted
+		} else {
+			hidden += g.Unlisted
 			if shown++; shown > healthyShown && !all {
 				hidden++
 				continue
@@ -234,6 +244,9 @@ func statusText(c *status.ClusterStatus, all bool) []byte {
 	_ = w.Flush() // writes to a buffer cannot fail
 	writeRemarks(&b, c)
 	writeNotices(&b, c.Notices, all)
+	if unlisted > 0 {
+		fmt.Fprintf(&b, "and %d more that are dormant and not healthy; --all shows them\n", unlisted)
+	}
 	if hidden > 0 {
 		fmt.Fprintf(&b, "and %d more that are healthy; --all shows them\n", hidden)
 	}
@@ -256,7 +269,7 @@ func otherCauses(c *status.ClusterStatus) string {
 		}
 	}
 	switch {
-	case c.Healthy && c.Counts[status.Healthy] < len(c.Groups):
+	case c.Healthy && c.Counts[status.Healthy] < status.GroupCount(c):
 		return "; the other groups are temporary, or have a spec that the nodes cannot meet"
 	case c.Healthy || len(causes) == 0:
 		return ""
@@ -327,10 +340,11 @@ func span(ms int64) string {
 
 // remark is one problem shared by several groups.
 type remark struct {
-	health status.GroupHealth
-	why    string
-	remedy string
-	groups []string
+	health   status.GroupHealth
+	why      string
+	remedy   string
+	groups   []string
+	unlisted int // further groups
 }
 
 // remarkNames bounds the groups that one remark names.
@@ -362,6 +376,7 @@ func writeRemarks(b *bytes.Buffer, c *status.ClusterStatus) {
 			list = append(list, r)
 		}
 		r.groups = append(r.groups, g.Group)
+		r.unlisted += g.Unlisted
 	}
 	for _, r := range list {
 		names, verb := strings.Join(r.groups, ", "), healthEffect[r.health][0]
@@ -369,7 +384,7 @@ func writeRemarks(b *bytes.Buffer, c *status.ClusterStatus) {
 			verb = healthEffect[r.health][1]
 		}
 		if more := len(r.groups) - remarkNames; more > 0 {
-			names = fmt.Sprintf("%s and %d more", strings.Join(r.groups[:remarkNames], ", "), more)
+			names = fmt.Sprintf("%s and %d more", strings.Join(r.groups[:remarkNames], ", "), more+r.unlisted)
 		}
 		if verb != "" {
 			verb = " " + verb

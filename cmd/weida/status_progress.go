@@ -7,6 +7,7 @@ import (
 
 	"weida/broker/api/status"
 	"weida/broker/api/wording"
+	"weida/internal/lists"
 )
 
 // progressEvery is the least time before each line of progress.
@@ -40,5 +41,6 @@ func logsToOpen(c *status.ClusterStatus) (text string) {
 // unhealthy groups need to recover.
 func recoveryPause(c *status.ClusterStatus) time.Duration {
 	const perGroup = 250 * time.Microsecond
-	return time.Duration(len(c.Groups)-c.Counts[status.Healthy]) * perGroup
+	unhealthy := lists.Count(c.Groups, func(g status.GroupState) bool { return g.Health != status.Healthy })
+	return time.Duration(unhealthy) * perGroup
 }

@@ -4396,6 +4396,12 @@ paths:
     get:
       summary: the state of all nodes and groups, the worst first
       x-permission: cluster-viewer
+      parameters:
+      - name: dormant
+        in: query
+        description: list at most this many of the dormant queues that are in the same state
+        schema:
+          type: string
       responses:
         "200":
           description: OK
@@ -6911,6 +6917,35 @@ components:
       - term
       - nextOffset
       - messages
+    DormantReplica:
+      type: object
+      properties:
+        u:
+          type: integer
+          format: uint64
+        t:
+          type: integer
+          format: uint64
+        w:
+          type: integer
+          format: uint64
+        l:
+          type: integer
+          format: uint64
+        live:
+          anyOf:
+          - $ref: "#/components/schemas/Live"
+          - type: "null"
+        at:
+          type: integer
+          format: int64
+      required:
+      - u
+      - t
+      - w
+      - l
+      - live
+      - at
     EndResponse:
       type: object
       properties:
@@ -7305,6 +7340,12 @@ components:
           type: array
           items:
             $ref: "#/components/schemas/Group"
+        "-":
+          type: array
+          items:
+            type: array
+            items:
+              $ref: "#/components/schemas/DormantReplica"
         slow:
           type: string
         clockOffsetMs:
@@ -7368,6 +7409,7 @@ components:
       - why
       - disk
       - groups
+      - "-"
     Failure:
       type: object
       properties:
@@ -7707,6 +7749,9 @@ components:
             format: uint64
         changing:
           type: boolean
+        unlisted:
+          type: integer
+          format: int
       required:
       - group
       - id

@@ -3,6 +3,8 @@ package admintest
 
 import (
 	"context"
+	"iter"
+	"maps"
 	"time"
 
 	"weida/broker/api/status"
@@ -36,6 +38,14 @@ func (IdleNode) Done() <-chan struct{} { return nil }
 func (IdleNode) Live(uint64) (status.Live, bool) { return status.Live{}, false }
 
 func (IdleNode) Health() status.Health { return status.Health{} }
+
+func (IdleNode) OwnHealth() status.Health { return status.Health{} }
+
+func (IdleNode) Served() iter.Seq2[uint64, status.Live] { return maps.All(map[uint64]status.Live{}) }
+
+func (IdleNode) Waiting() status.Facts { return status.Facts{} }
+
+func (IdleNode) LocalInFull() status.Facts { return status.Facts{} }
 
 func (IdleNode) Counters() status.Counters { return status.Counters{} }
 

@@ -49,7 +49,7 @@ func (s *snapshot) describeQuorum(req *kmsg.DescribeQuorumRequest) *quorumRespon
 				})
 			case !seen[t]:
 				seen[t] = true
-				g := t.Quorum
+				g := status.QuorumOf(t.SurveyedGroup)
 				if t.name == controlTopic && req.Version < committedVotersVersion {
 					g = withLeaderAsVoter(g)
 				}

@@ -3,9 +3,11 @@ package adminclient
 import (
 	"context"
 	"net/url"
+	"strconv"
 	"time"
 
 	"weida/broker/api/status"
+	"weida/broker/wire"
 )
 
 // These responses keep their JSON, because the command line prints it unchanged.
@@ -27,12 +29,25 @@ func (c *Client) Cluster(ctx context.Context) (*Cluster, error) {
 	return get[Cluster](ctx, c, "/v1/cluster")
 }
 
-// SettledCluster returns the cluster's status. A new cluster raises its version just after its start, so SettledCluster
+// DormantListed is how many of the dormant queues in the same state BriefCluster lists.
+const DormantListed = 20
+
+// BriefCluster is Cluster without most of the dormant queues. GroupState.Unlisted counts them.
+func (c *Client) BriefCluster(ctx context.Context) (*Cluster, error) {
+	query := url.Values{"dormant": {strconv.Itoa(DormantListed)}}
+	cluster, err := call[Cluster](ctx, c, Request{Path: "/v1/cluster", Query: query})
+	if HasCode(err, wire.BadRequest) { // release 0.7.0 does not know the parameter
+		return c.Cluster(ctx)
+	}
+	return cluster, err
+}
+
+// SettledCluster is BriefCluster. A new cluster raises its version just after its start, so SettledCluster
 // waits briefly while no node holds the version back.
 func (c *Client) SettledCluster(ctx context.Context) (cluster *Cluster, err error) {
 	deadline := time.Now().Add(2 * time.Second)
 	err = Poll(ctx, func() (bool, error) {
-		if cluster, err = c.Cluster(ctx); err != nil {
+		if cluster, err = c.BriefCluster(ctx); err != nil {
 			return true, err
 		}
 		v := &cluster.ClusterVersion

@@ -34,17 +34,24 @@ const (
 	CheckUnderReplicated = "under-replicated"
 )
 
-func newVerdict(check string) *Verdict {
-	return &Verdict{Check: check, Findings: []Finding{}, Pauses: []string{}}
+// check applies a rule to all groups but those that fail no check.
+func (c *Cluster) check(name string, rule func(*Verdict, *view)) Verdict {
+	v := Verdict{Check: name, Findings: []Finding{}, Pauses: []string{}}
+	c.census().visit(func(g *view) bool {
+		before := len(v.Findings) + len(v.Pauses)
+		if !c.exempts(g) {
+			rule(&v, g)
+		}
+		return len(v.Findings)+len(v.Pauses) > before
+	})
+	slices.SortStableFunc(v.Findings, func(a, b Finding) int { return strings.Compare(a.Group, b.Group) })
+	slices.Sort(v.Pauses)
+	v.OK = len(v.Findings) == 0
+	return v
 }
 
 func (v *Verdict) find(group, needed, why string, args ...any) {
 	v.Findings = append(v.Findings, Finding{group, fmt.Sprintf(why, args...), needed})
-}
-
-func (v *Verdict) done() Verdict {
-	v.OK = len(v.Findings) == 0
-	return *v
 }
 
 // CanStop checks whether every group keeps a majority of its committed voters while a node is stopped. Doubt fails the
@@ -53,11 +60,7 @@ func (c *Cluster) CanStop(node uint64) Verdict { return c.canStop([]uint64{node}
 
 // canStop is CanStop for nodes that stop together. what names them in a finding.
 func (c *Cluster) canStop(nodes []uint64, what string) Verdict {
-	v := newVerdict(CheckCanStop)
-	for _, g := range c.judgedViews() {
-		c.canLose(v, g, nodes, what)
-	}
-	return v.done()
+	return c.check(CheckCanStop, func(v *Verdict, g *view) { c.canLose(v, g, nodes, what) })
 }
 
 func (c *Cluster) canLose(v *Verdict, g *view, nodes []uint64, what string) {
@@ -120,22 +123,19 @@ func (c *Cluster) ownedElsewhere(g *view, stops func(node uint64) bool) bool {
 
 // Leaderless finds the groups for which no node reports a leader.
 func (c *Cluster) Leaderless() Verdict {
-	v := newVerdict(CheckLeaderless)
-	for _, g := range c.judgedViews() {
+	return c.check(CheckLeaderless, func(v *Verdict, g *view) {
 		if g.leader != nil || g.unplaceable() {
-			continue
+			return
 		}
 		if s := c.state(g); s.Health != Changing {
 			v.find(g.name, s.Remedy, "%s", s.Why)
 		}
-	}
-	return v.done()
+	})
 }
 
 // UnderReplicated finds the groups that have fewer voters in sync than are wanted.
 func (c *Cluster) UnderReplicated() Verdict {
-	v := newVerdict(CheckUnderReplicated)
-	for _, g := range c.judgedViews() {
+	return c.check(CheckUnderReplicated, func(v *Verdict, g *view) {
 		s := c.state(g)
 		if s.InStep < s.Factor && !g.unplaceable() {
 			why := fmt.Sprintf("%d of %d voters are in sync", s.InStep, s.Factor)
@@ -149,8 +149,7 @@ func (c *Cluster) UnderReplicated() Verdict {
 			}
 			v.find(g.name, s.Remedy, "%s", why)
 		}
-	}
-	return v.done()
+	})
 }
 
 // CanStopNamed is Cluster.CanStop for the node with a name or fingerprint.

@@ -2,6 +2,7 @@ package status
 
 import (
 	"fmt"
+	"math"
 	"slices"
 
 	"weida/broker/control"
@@ -29,25 +30,35 @@ type ClusterStatus struct {
 	Placement       Placement           `json:"placement,omitzero"`
 }
 
-// Status computes the health of the whole cluster.
-func (c *Cluster) Status() ClusterStatus {
+// Status computes the health of the whole cluster, and lists all groups.
+func (c *Cluster) Status() ClusterStatus { return c.BriefStatus(math.MaxInt) }
+
+// BriefStatus is Status with at most so many of the dormant queues that are in the same state. most is at least 1.
+func (c *Cluster) BriefStatus(most int) ClusterStatus {
+	return c.census().status(func(*GroupState) int { return most })
+}
+
+// status lists as many of the queues that are like a group as most returns for that group.
+func (c *census) status(most func(*GroupState) int) ClusterStatus {
 	s := ClusterStatus{
 		InSync: true, ResourceVersion: c.Registry.Version, Counts: make(map[GroupHealth]int), Nodes: []Member{},
-		Groups: c.Groups(), ClusterVersion: c.clusterVersion(), Notices: c.notices(), Placement: PlacementOf(&c.Registry),
+		ClusterVersion: c.clusterVersion(), Notices: c.notices(), Placement: PlacementOf(&c.Registry),
 	}
 	for _, x := range healths {
 		s.Counts[x] = 0
 	}
-	ignored := make(map[uint64]bool)
-	for i := range c.Registry.Queues {
-		v := c.queueView(&c.Registry.Queues[i])
-		ignored[v.id] = v.unplaceable() || c.exempts(v)
+	for _, v := range c.views {
+		g := c.fullState(v)
+		s.Counts[g.Health] += 1 + len(v.alike)
+		s.InSync = s.InSync && (g.Health == Healthy || v.unplaceable() || c.exempts(v))
+		listed := v.alike[:min(len(v.alike), most(&g)-1)]
+		g.Unlisted = len(v.alike) - len(listed)
+		s.Groups = append(slices.Grow(s.Groups, 1+len(listed)), g)
+		for _, at := range listed {
+			s.Groups = append(s.Groups, c.fullState(c.viewAt(at)))
+		}
 	}
-	for i := range s.Groups {
-		g := &s.Groups[i]
-		s.Counts[g.Health]++
-		s.InSync = s.InSync && (g.Health == Healthy || ignored[g.ID])
-	}
+	slices.SortFunc(s.Groups, worstFirst)
 	for _, n := range c.Registry.Nodes {
 		m := Member{Node: ShownNode(n), Live: c.live(n.Number())}
 		s.Nodes = append(s.Nodes, m)
@@ -58,38 +69,9 @@ func (c *Cluster) Status() ClusterStatus {
 	return s
 }
 
-// live returns the live state of a node.
-func (c *Cluster) live(number uint64) *MemberLive {
-	f := c.factsOf(number)
-	if f == nil {
-		return &MemberLive{Why: "nobody asked it"}
-	}
-	l := &MemberLive{Reached: f.Why == "", Why: f.Why, Disk: f.Disk, Unopened: f.Unopened, Build: f.Build}
-	l.Memory, l.Process = f.Memory, f.Process
-	// A replica counts while it is placed on the node or open there. It is closed during a restart, and while an owner
-	// becomes a group for a move.
-	exclusive, replicas := make(map[uint64]bool), make(map[uint64]bool)
-	here := func(r control.Replica) bool { return r.Number == number }
-	for i := range c.Registry.Queues {
-		if q := &c.Registry.Queues[i]; q.Spec.IsExclusive() {
-			exclusive[q.Metadata.UID] = true
-		} else if l.Reached && slices.ContainsFunc(q.Status.Placement, here) {
-			replicas[q.Metadata.UID] = true
-		}
-	}
-	for i := range f.Groups {
-		if exclusive[f.Groups[i].ID] {
-			continue // a drain does not move it
-		}
-		if f.Groups[i].ID != ControlID {
-			replicas[f.Groups[i].ID] = true
-		}
-		if r := f.Groups[i].Role; r == RoleLeader || r == RoleOwner {
-			l.Leads++
-		}
-	}
-	l.Replicas = len(replicas)
-	return l
+// GroupCount returns the number of groups, including those that Groups leaves out.
+func GroupCount(s *ClusterStatus) int {
+	return lists.Sum(s.Groups, func(g GroupState) int { return 1 + g.Unlisted })
 }
 
 func (c *Cluster) factsOf(node uint64) *Facts {

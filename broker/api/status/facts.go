@@ -14,6 +14,8 @@ type Facts struct {
 	Why    string  `json:"why"`  // why the node did not answer, or ""
 	Disk   *Disk   `json:"disk"` // nil: not known
 	Groups []Group `json:"groups"`
+	// Dormant has the dormant replicas that Groups leaves out, in parts that are shared and never change.
+	Dormant [][]DormantReplica `json:"-"`
 	// Slow is how the node is much slower than its peers: pauses or packet_loss. It is "" if it is not.
 	Slow string `json:"slow,omitempty"`
 	// ClockOffsetMS is how far the node's wall clock is ahead of those of its peers. It is negative if it is behind.
@@ -80,8 +82,7 @@ type Group struct {
 	// stays comparable.
 	TermStarts *[]TermStart `json:"termStarts,omitempty"`
 	Tail       *Tail        `json:"tail,omitempty"` // of a queue
-	// Dormant says that the replica has not been needed since its node started. It is closed, and its log is unchanged.
-	// The other fields are from before the start.
+	// Dormant says that the replica is closed until it is needed. The other fields are from when it was last open.
 	Dormant bool `json:"dormant,omitempty"`
 }
 
@@ -176,6 +177,8 @@ type Recovering struct {
 	WaitingFor []uint64 `json:"waitingFor"` // the nodes of the voters that have not reported their logs
 	SinceMS    int64    `json:"sinceMs"`    // how long it has been recovering
 }
+
+func (g *Group) leads() bool { return g.Role == RoleLeader || g.Role == RoleOwner }
 
 func (g *Group) recovering() bool { return g.Replication != nil && g.Replication.Recovering != nil }
 

@@ -55,25 +55,28 @@ type GroupState struct {
 	CommittedVoters []uint64 `json:"committedVoters"`
 	CurrentVoters   []uint64 `json:"currentVoters"`
 	Changing        bool     `json:"changing"` // the two differ, or the configuration is joint
+	// Unlisted counts the dormant queues in the same state that a brief list leaves out.
+	Unlisted int `json:"unlisted,omitempty"`
 }
 
 // Groups returns the states of all groups, the worst first.
-func (c *Cluster) Groups() []GroupState {
-	views := c.views()
-	list := make([]GroupState, 0, len(views))
-	for _, v := range views {
-		s := c.state(v)
-		c.judgeDiverged(v, &s)
-		list = append(list, s)
+func (c *Cluster) Groups() []GroupState { return c.Status().Groups }
+
+func worstFirst(a, b GroupState) int {
+	if a.Health != b.Health {
+		return cmp.Compare(slices.Index(healths, b.Health), slices.Index(healths, a.Health))
 	}
-	slices.SortStableFunc(list, func(a, b GroupState) int {
-		return cmp.Or(
-			-cmp.Compare(slices.Index(healths, a.Health), slices.Index(healths, b.Health)),
-			-cmp.Compare(a.BehindMS, b.BehindMS), -cmp.Compare(a.BehindEntries, b.BehindEntries),
-			cmp.Compare(a.Group, b.Group),
-		)
-	})
-	return list
+	return cmp.Or(
+		cmp.Compare(b.BehindMS, a.BehindMS), cmp.Compare(b.BehindEntries, a.BehindEntries),
+		strings.Compare(a.Group, b.Group),
+	)
+}
+
+// fullState is state with what diverged replicas add to it.
+func (c *Cluster) fullState(v *view) GroupState {
+	s := c.state(v)
+	c.judgeDiverged(v, &s)
+	return s
 }
 
 // state computes the state of one group.

@@ -36,6 +36,9 @@ func (c *Cluster) follow(s *GroupState, v *view) (a attendance) {
 		if f.HeardMS >= 0 {
 			lag = max(int64(g.Written)-int64(f.Match), 0)
 		}
+		if g.Dormant && !v.holdsDormantLog(f.Node) {
+			lag, ms = -1, -1
+		}
 		switch {
 		case f.HeardMS > HeardMaxMS || !c.answers(f.Node): // its last known position may be out of date
 			ms = max(ms, f.HeardMS)
@@ -60,12 +63,20 @@ func (c *Cluster) follow(s *GroupState, v *view) (a attendance) {
 // inStep reports whether a member keeps up with its leader, its node answers, and it is not recovering.
 func (c *Cluster) inStep(v *view, f Follower) bool {
 	g := v.leader
-	if g.Dormant { // it has not heard from the member since its start
-		if own := v.on(f.Node); own == nil || own.Written < g.Written {
-			return false
-		}
+	if g.Dormant && !v.holdsDormantLog(f.Node) {
+		return false
 	}
 	return replicating(g, f) && (f.Replica.Replica == g.Replication.Self || c.answers(f.Node)) && !v.recovers(f.Node)
+}
+
+// holdsDormantLog reports whether a node has the log of a dormant leader. Such a leader hears from no member, so the
+// node's own report decides. An open replica may have gone on since the leader has reported.
+func (v *view) holdsDormantLog(node uint64) bool {
+	own := v.on(node)
+	if own != nil && own.Dormant {
+		return own.Term == v.leader.Term && own.Written == v.leader.Written
+	}
+	return own != nil && own.Written >= v.leader.Written
 }
 
 // caughtUpMaxMS is how recently a member that lacks committed entries must have held the whole log to be in sync.

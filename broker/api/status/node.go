@@ -1,6 +1,10 @@
 package status
 
-import "weida/broker/control"
+import (
+	"iter"
+
+	"weida/broker/control"
+)
 
 // Status is the response of GET /v1/status: a summary of one node. Its size does not depend on the number of queues.
 type Status struct {
@@ -79,20 +83,20 @@ func newSums() Sums {
 	return s
 }
 
-// SumQueues adds up queues. live returns the state of a queue by its uid, or false if the node does not serve it.
-func SumQueues(queues []control.Queue, live func(uid uint64) (Live, bool)) Sums {
-	s := newSums()
+// SumQueues adds up queues. served has the state of those that the node serves, by uid.
+func SumQueues(queues []control.Queue, served iter.Seq2[uint64, Live]) Sums {
+	s, delays := newSums(), make(map[uint64]bool)
 	for i := range queues {
-		l, served := live(queues[i].Metadata.UID)
-		if served {
-			s.add(l)
+		if q := &queues[i]; q.Spec.Delays { // only its messages count
+			delays[q.Metadata.UID] = true
+		} else {
+			s.Count++
+			s.Phases[q.Status.Phase]++
 		}
-		if queues[i].Spec.Delays { // only its messages count
-			continue
-		}
-		s.Count++
-		s.Phases[queues[i].Status.Phase]++
-		if served {
+	}
+	for uid, l := range served {
+		s.add(l)
+		if !delays[uid] {
 			s.Served++
 		}
 	}

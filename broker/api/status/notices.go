@@ -38,12 +38,12 @@ const (
 // notices lists the connectors that do not run, the nodes that cannot be emptied, the nodes' other lasting errors,
 // the queues whose dead letters wait or whose spec cannot be met, those that have had a data-loss event, the
 // stopped bindings, and the certificates that need attention.
-func (c *Cluster) notices() []Notice {
+func (c *census) notices() []Notice {
 	list := append(append([]Notice{}, c.restoreNotices()...), c.issuerNotices()...)
-	objects := map[uint64]string{ControlID: ControlName} // by uid; "" for connectors
+	connectors := make(map[uint64]bool) // by uid
 	for i := range c.Registry.Connectors {
 		k := &c.Registry.Connectors[i]
-		objects[k.Metadata.UID] = ""
+		connectors[k.Metadata.UID] = true
 		for _, x := range c.connectorConditions(k) {
 			state := string(k.Status.Phase)
 			if x.Type == NotServed { // the stored phase is what its node reported last
@@ -56,12 +56,6 @@ func (c *Cluster) notices() []Notice {
 		}
 	}
 	list = append(list, c.nodeWaitNotices()...)
-	changing := map[uint64]bool{ControlID: true} // by uid
-	for i := range c.Registry.Queues {
-		q := &c.Registry.Queues[i]
-		objects[q.Metadata.UID] = QueueGroup(q.Metadata.Name)
-		changing[q.Metadata.UID] = q.Status.Step != control.Steady
-	}
 	for i := range c.Facts {
 		node := c.nameOf(&c.Facts[i])
 		for _, f := range c.Facts[i].Failures {
@@ -69,27 +63,29 @@ func (c *Cluster) notices() []Notice {
 				list = append(list, Notice{Object: "definition/*", State: "overruled", Reason: f.Reason, Message: f.Message})
 				continue
 			}
-			object, known := objects[f.UID]
-			if !known {
-				object = "node/" + node // it cannot clean up after a resource that is gone
+			object, changing := "node/"+node, false // it cannot clean up after a resource that is gone
+			if f.UID == ControlID {
+				object, changing = ControlName, true
+			} else if v := c.viewOfUID(f.UID); v != nil {
+				object, changing = v.name, v.queue.Status.Step != control.Steady
 			}
-			if object != "" && f.Reason != ReasonDiverged {
-				list = append(list, failureNotice(object, node, f, changing[f.UID] || c.isEmptied(c.Facts[i].Node)))
+			if !connectors[f.UID] && f.Reason != ReasonDiverged {
+				list = append(list, failureNotice(object, node, f, changing || c.isEmptied(c.Facts[i].Node)))
 			}
 		}
 		for _, g := range c.Facts[i].Groups {
-			if object := objects[g.ID]; object != "" && g.Live != nil && g.Live.DeadLetterTrouble != "" {
+			if v := c.viewOfUID(g.ID); v != nil && g.Live != nil && g.Live.DeadLetterTrouble != "" {
 				reason := ReasonDeadLetters
-				if strings.HasPrefix(object, QueueGroup(routing.DelayQueuePrefix)) {
+				if strings.HasPrefix(v.name, QueueGroup(routing.DelayQueuePrefix)) {
 					reason = reasonDueMessages
 				}
-				list = append(list, Notice{Object: object, State: "waiting", Reason: reason, Message: g.Live.DeadLetterTrouble})
+				list = append(list, Notice{Object: v.name, State: "waiting", Reason: reason, Message: g.Live.DeadLetterTrouble})
 			}
 		}
 	}
-	views := c.views()
+	views := c.views
 	return append(list, slices.Concat(unmetNotices(views), lossNotices(views), c.stoppedNotices(), c.certificateNotices(),
-		c.memoryNotices(), c.slowNotices(), c.repairNotices(), c.zoneNotices(views), c.learnerNotices(views),
+		c.memoryNotices(), c.slowNotices(), c.repairNotices(), c.zoneNotices(), c.learnerNotices(views),
 		c.clockNotices(), c.historyNotices(), c.saturationNotices(), c.redoNotices(), pauseNotices(views),
 		leaderNotices(views),
 		c.quotaNotices(), c.overrunNotices(), c.routeGapNotices(),

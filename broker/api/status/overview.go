@@ -74,7 +74,7 @@ type QueueRow struct {
 // sampledRow is a row in a sample.
 type sampledRow struct {
 	QueueRow
-	uid      uint64
+	judgedAs uint64 // its uid, or that of the first dormant queue that is like it
 	folded   string // the name in lower case
 	problems []OverviewProblem
 }
@@ -201,9 +201,8 @@ type ReplicaRow struct {
 func OverviewOfQueue(c *Cluster, live func(uid uint64) (Live, bool)) QueueOverview {
 	q := &c.Registry.Queues[0]
 	p := NewPresenter(live).WithCluster(c)
-	v := p.views[q.Metadata.UID]
-	o := QueueOverview{Queue: *p.Queue(q), Group: c.state(v), Replicas: []ReplicaRow{}}
-	c.judgeDiverged(v, &o.Group)
+	v := p.cluster.viewAt(0)
+	o := QueueOverview{Queue: *p.Queue(q), Group: c.fullState(v), Replicas: []ReplicaRow{}}
 	for _, r := range q.Status.Placement {
 		o.Replicas = append(o.Replicas, c.replicaRow(v, r))
 	}

@@ -119,7 +119,9 @@ func RebalancePlanOf(plan placement.Plan) RebalancePlan {
 }
 
 // Usage returns what the planning of moves needs of the facts.
-func (c *Cluster) Usage() *placement.Usage {
+func (c *Cluster) Usage() *placement.Usage { return c.census().usage() }
+
+func (c *census) usage() *placement.Usage {
 	u := &placement.Usage{
 		Disks: make(map[uint64]placement.Disk), Reserves: make(map[uint64]int64),
 		Queues: make(map[uint64]placement.QueueUsage),
@@ -130,11 +132,12 @@ func (c *Cluster) Usage() *placement.Usage {
 			u.Reserves[c.Facts[i].Node] = d.ReserveBytes
 		}
 	}
-	for _, v := range c.views() {
-		if v.leader == nil || v.leader.Live == nil { // a new leader does not know the size yet
+	for at := range c.entries {
+		v := c.entries[at].view
+		l, known := c.liveAt(at)
+		if !known { // a new leader does not know the size yet
 			continue
 		}
-		l := v.leader.Live
 		q := placement.QueueUsage{
 			Bytes:      int64(l.Bytes + control.MessageOverhead*l.Present()),
 			Recovering: len(v.recovering) > 0,
@@ -144,12 +147,12 @@ func (c *Cluster) Usage() *placement.Usage {
 		}
 		if r := v.leader.Replication; r != nil {
 			for _, f := range r.Followers {
-				if heardLately(v.leader, f) {
+				if heardLately(v.leader, f) && (!v.leader.Dormant || v.on(f.Node) != nil) {
 					q.Heard = append(q.Heard, f.Node)
 				}
 			}
 		}
-		u.Queues[v.id] = q
+		u.Queues[c.Registry.Queues[at].Metadata.UID] = q
 	}
 	return u
 }
@@ -170,7 +173,7 @@ const (
 )
 
 // zoneNotices lists the groups that have a majority in one zone, if the cluster has several.
-func (c *Cluster) zoneNotices(views []*view) (list []Notice) {
+func (c *census) zoneNotices() (list []Notice) {
 	zones, distinct, named := make(map[uint64]string), make(map[string]bool), false
 	for i := range c.Registry.Nodes {
 		n := &c.Registry.Nodes[i]
@@ -188,8 +191,8 @@ func (c *Cluster) zoneNotices(views []*view) (list []Notice) {
 	if len(distinct) == 2 {
 		remedy = "add a node in a third zone"
 	}
-	for _, v := range views {
-		voters, counts := c.plannedVoters(v), make(map[string]int)
+	c.visit(func(v *view) bool {
+		voters, counts, before := c.plannedVoters(v), make(map[string]int), len(list)
 		for _, n := range voters {
 			if counts[zones[n]]++; zones[n] != "" && len(voters) > 1 && counts[zones[n]] == len(voters)/2+1 {
 				list = append(list, Notice{
@@ -198,7 +201,8 @@ func (c *Cluster) zoneNotices(views []*view) (list []Notice) {
 				})
 			}
 		}
-	}
+		return len(list) > before
+	})
 	return list
 }
 
@@ -219,7 +223,7 @@ func (c *Cluster) plannedVoters(v *view) (nodes []uint64) {
 }
 
 // repairNotices says what becomes of the replicas on each member that does not answer, if another could take some.
-func (c *Cluster) repairNotices() (list []Notice) {
+func (c *census) repairNotices() (list []Notice) {
 	message := "repair is off, so its replicas are not replaced; `weida cluster set --repair-after 15m` turns it on"
 	if after := PlacementOf(&c.Registry).RepairAfter; after != repairOff {
 		message = fmt.Sprintf("its replicas are replaced once it has been unreachable for %s, unless they are pinned, "+
@@ -243,8 +247,8 @@ func (c *Cluster) repairNotices() (list []Notice) {
 }
 
 // lackOfRoom names a queue of a node for which every node that could take its replica lacks room. Otherwise it is "".
-func (c *Cluster) lackOfRoom(down *control.Node) string {
-	usage := c.Usage()
+func (c *census) lackOfRoom(down *control.Node) string {
+	usage := c.usage()
 	for i := range c.Registry.Queues {
 		q := &c.Registry.Queues[i]
 		holds := func(n *control.Node) bool {

@@ -23,7 +23,7 @@ func TestRepairWithoutRoomNamesTheDisk(t *testing.T) {
 		}
 		c.Registry.Queues, c.Facts[2].Why = []control.Queue{q}, "it is unreachable"
 		c.Facts[0].Groups = []Group{{ID: 70, Role: RoleLeader, Live: &Live{Bytes: 30 << 20}, Replication: &Replication{}}}
-		list := c.repairNotices()
+		list := c.census().repairNotices()
 		if len(list) != 1 || strings.Contains(list[0].Message, `queue "q": free disk space on n4`) != named {
 			t.Errorf("%d bytes are free: %+v", free, list)
 		}

@@ -13,9 +13,8 @@ import (
 // Presenter adds live state to the resources of one response.
 type Presenter struct {
 	live    func(uid uint64) (Live, bool)
-	cluster *Cluster         // nil unless other nodes were asked
-	views   map[uint64]*view // of cluster, by uid
-	alone   func() *Cluster  // nil unless the cluster has one node
+	cluster *census        // nil unless other nodes were asked
+	alone   func() *census // nil unless the cluster has one node
 }
 
 // NewPresenter returns a Presenter that knows only the queues which live reports, by uid.
@@ -23,17 +22,13 @@ func NewPresenter(live func(uid uint64) (Live, bool)) *Presenter { return &Prese
 
 // WithCluster adds the facts of all nodes, and returns s.
 func (s *Presenter) WithCluster(c *Cluster) *Presenter {
-	s.cluster = c
-	s.views = make(map[uint64]*view, len(c.Registry.Queues)+1)
-	for _, v := range c.views() {
-		s.views[v.id] = v
-	}
+	s.cluster = c.census()
 	return s
 }
 
 // WithSingleNode adds the facts of a cluster of one node, and returns s. It calls gather only if a resource needs them.
 func (s *Presenter) WithSingleNode(gather func() *Cluster) *Presenter {
-	s.alone = sync.OnceValue(gather)
+	s.alone = sync.OnceValue(func() *census { return gather().census() })
 	return s
 }
 
@@ -71,7 +66,7 @@ func (s *Presenter) Queue(q *control.Queue) *Queue {
 	if l, ok := s.live(q.Metadata.UID); ok {
 		out.Live = &l
 	}
-	v := s.views[q.Metadata.UID]
+	v := s.cluster.viewOfUID(q.Metadata.UID)
 	switch {
 	case out.Live != nil: // this node leads it
 	case v != nil && v.leader != nil:

@@ -27,6 +27,7 @@ type QueueCounts struct {
 	Earlier   *QueueCounts    `json:"earlier,omitempty"`   // the counts of WindowMS ago
 	WindowMS  int64           `json:"windowMs,omitempty"`
 	Active    *ActiveConsumer `json:"active,omitempty"`
+	Dormant   bool            `json:"dormant,omitempty"` // the queue is closed, so all its rates are 0
 
 	// The asking node sets these.
 	Leader uint64    `json:"leader"` // the node's number

@@ -117,17 +117,13 @@ func (r *QuorumResponse) Info(group string) (QuorumInfo, error) {
 // that names the leader, if known.
 func (c *Cluster) Describe(groups []string) QuorumResponse {
 	r := QuorumResponse{Version: QuorumVersion, Groups: []GroupQuorum{}, Nodes: []QuorumNode{}}
-	views := make(map[string]*view)
-	for _, v := range c.views() {
-		views[v.name] = v
-	}
-	named := make(map[int32]bool)
+	all, named := c.census(), make(map[int32]bool)
 	for _, name := range groups {
 		g := GroupQuorum{
 			Group: name, LeaderID: -1, CurrentVoters: []ReplicaState{}, CommittedVoters: []ReplicaState{},
 			Observers: []ReplicaState{},
 		}
-		c.describe(&g, views[name])
+		c.describe(&g, all.viewOf(name))
 		for _, list := range [][]ReplicaState{g.CurrentVoters, g.CommittedVoters, g.Observers} {
 			for _, s := range list {
 				named[s.ReplicaID] = true

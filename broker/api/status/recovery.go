@@ -117,7 +117,7 @@ func (c *Cluster) controlLost() bool {
 func (c *Cluster) controlLeaderless() bool {
 	return !slices.ContainsFunc(c.Facts, func(f Facts) bool {
 		return slices.ContainsFunc(f.Groups, func(g Group) bool {
-			return g.Queue == "" && (g.Role == RoleLeader || g.Role == RoleOwner)
+			return g.Queue == "" && g.leads()
 		})
 	})
 }
@@ -229,7 +229,7 @@ func (c *Cluster) surveyReplica(q *control.Queue, row *control.Replica) (r candi
 		if g.Damage != nil {
 			r.damage = g.Damage.Open
 		}
-		if g.Role == RoleLeader && !r.halted {
+		if g.Role == RoleLeader && !r.halted && !g.Dormant {
 			return r, unsafe("%s leads the queue, so it needs no recovery; if its majority was lost only seconds "+
 				"ago, try again", r.Node)
 		}

@@ -2,6 +2,7 @@ package status
 
 import (
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -12,10 +13,12 @@ import (
 )
 
 const (
-	// A sample makes every node report all its groups. It is used for sampleTimePerQueue times the number of queues, and
-	// at least for sampleTimeMin, so that sampling takes a small share of the nodes' time however many readers there are.
+	// A sample makes every node report all its groups. It is used for sampleTimePerGroup for each group that is judged by
+	// itself, for sampleTimePerRow for each other one, and at least for sampleTimeMin. Sampling thus takes a small share
+	// of the nodes' time however many readers there are.
 	sampleTimeMin      = time.Second
-	sampleTimePerQueue = time.Millisecond
+	sampleTimePerGroup = time.Millisecond
+	sampleTimePerRow   = 50 * time.Microsecond
 	// rateGapMax is how long a sample may have been out of use and still be the start of a rate.
 	rateGapMax = 30 * time.Second
 	// overviewProblemsMax limits the problems that an overview lists.
@@ -95,10 +98,12 @@ func (s *Sampler) recent(gather func() (*Cluster, Health, Counters)) *sample {
 	defer s.mu.Unlock()
 	if at := s.Now(); s.latest == nil || !at.Before(s.latest.until) {
 		k, health, counters := gather()
-		next := newSample(k, at, s.latest)
-		next.addHealth(k, health)
+		all := k.census()
+		next := newSample(all, at, s.latest)
+		next.addHealth(all, health)
 		next.overview.Counters = counters
-		use := max(sampleTimeMin, time.Duration(len(next.rows))*sampleTimePerQueue)
+		judged := time.Duration(len(all.views) - 1)
+		use := max(sampleTimeMin, judged*sampleTimePerGroup+(time.Duration(len(all.entries))-judged)*sampleTimePerRow)
 		next.until = s.Now().Add(use)
 		next.overview.RefreshSeconds = use.Seconds()
 		s.latest = next
@@ -107,26 +112,26 @@ func (s *Sampler) recent(gather func() (*Cluster, Health, Counters)) *sample {
 }
 
 // newSample computes the rows and totals. The rates are those since the sample before, which may be nil.
-func newSample(k *Cluster, at time.Time, before *sample) *sample {
+func newSample(k *census, at time.Time, before *sample) *sample {
 	n := len(k.Registry.Queues)
 	s := &sample{at: at, rows: make([]sampledRow, 0, n), passed: make(map[uint64]passed, n)}
 	totals := &s.overview.Totals
 	if before != nil && at.Sub(before.until) <= rateGapMax {
 		totals.Rates = new(Rates)
 	}
-	for _, v := range k.views()[1:] {
-		if v.queue.Spec.Delays {
+	for i := range k.Registry.Queues {
+		q, v := &k.Registry.Queues[i], k.entries[i].view
+		if q.Spec.Delays {
 			continue
 		}
-		name := v.queue.Metadata.Name
-		row := sampledRow{QueueRow: QueueRow{Name: name, Replicas: v.factor}, uid: v.id, folded: strings.ToLower(name)}
-		row.Stream = v.queue.Spec.Stream
-		if v.leader != nil && v.leader.Live != nil {
-			live := v.leader.Live
-			row.Load = loadOf(live)
-			s.passed[v.id] = passed{live.In, live.In - min(row.Load.Depth, live.In)}
+		name, uid := q.Metadata.Name, q.Metadata.UID
+		row := sampledRow{QueueRow: QueueRow{Name: name, Replicas: v.factor}, judgedAs: v.id, folded: strings.ToLower(name)}
+		row.Stream = q.Spec.Stream
+		if live, known := k.liveAt(i); known {
+			row.Load = loadOf(&live)
+			s.passed[uid] = passed{live.In, live.In - min(row.Load.Depth, live.In)}
 			if totals.Rates != nil {
-				row.Load.Rates = s.ratesSince(before, v.id)
+				row.Load.Rates = s.ratesSince(before, uid)
 			}
 			totals.add(row.Load)
 			row.DeadLetterTrouble, row.StalledSeconds = live.DeadLetterTrouble, live.StalledSeconds
@@ -176,8 +181,14 @@ func (s *sample) ratesSince(before *sample, uid uint64) *Rates {
 
 // addHealth adds the nodes, the health of each row, and the problems. Those of nodes come first, because one such
 // problem explains many of groups.
-func (s *sample) addHealth(k *Cluster, own Health) {
-	status, o := k.Status(), &s.overview
+func (s *sample) addHealth(k *census, own Health) {
+	status := k.status(func(g *GroupState) int {
+		if g.Health == Healthy {
+			return 1
+		}
+		return math.MaxInt // each row has its own problem
+	})
+	o := &s.overview
 	o.Healthy, o.Counts, o.Nodes = status.Healthy && len(own.Alive) == 0, status.Counts, status.Nodes
 	o.Problems = []OverviewProblem{}
 	for _, p := range slices.Concat(own.Alive, own.Ready) {
@@ -196,7 +207,8 @@ func (s *sample) addHealth(k *Cluster, own Health) {
 	}
 	for i := range s.rows {
 		row := &s.rows[i]
-		row.Health, row.Leader = states[row.uid].Health, states[row.uid].Leader
+		row.Health = states[row.judgedAs].Health
+		row.Leader = states[row.judgedAs].Leader
 		if row.DeadLetterTrouble != "" {
 			s.addProblem(QueueGroup(row.Name), "dead letters wait", row.DeadLetterTrouble, "")
 		}

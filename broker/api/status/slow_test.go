@@ -11,7 +11,7 @@ func TestSaturatedDiskHasANotice(t *testing.T) {
 		{Name: "n2", Disk: &Disk{State: "ok", SaturatedFlushMS: 400}},
 		{Name: "n3"},
 	}}
-	list := c.notices()
+	list := c.census().notices()
 	if len(list) != 1 {
 		t.Fatalf("the notices are %+v", list)
 	}

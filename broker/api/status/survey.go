@@ -17,11 +17,21 @@ type Survey struct {
 // leader.
 type SurveyedGroup struct {
 	ID     uint64
-	Quorum GroupQuorum // as Describe gives it
+	Quorum GroupQuorum // as Describe gives it, or only the name; QuorumOf completes it
 	Leader int32       // or the owner; -1 if it did not answer
 	Epoch  int32       // the term, limited like Quorum.LeaderEpoch
 	// Replicas includes learners. InSync are the voters that keep up with the leader. Offline did not answer.
 	Replicas, InSync, Offline []int32
+
+	all *census // nil unless the group is a dormant queue that is like an earlier one
+}
+
+// QuorumOf returns a group as Describe gives it.
+func QuorumOf(g *SurveyedGroup) GroupQuorum {
+	if g.all == nil {
+		return g.Quorum
+	}
+	return g.all.surveyGroup(g.all.viewOfUID(g.ID)).Quorum
 }
 
 // SurveyedNode is one node of a Survey.
@@ -33,8 +43,20 @@ type SurveyedNode struct {
 // Survey describes all groups. The first of Facts must be this node's.
 func (c *Cluster) Survey() Survey {
 	s := Survey{Self: nodeID(c.Facts[0].Node)}
-	for _, v := range c.views() {
-		s.Groups = append(s.Groups, c.surveyGroup(v))
+	all := c.census()
+	s.Groups = append(make([]SurveyedGroup, 0, 1+len(all.entries)), all.surveyGroup(all.views[0]))
+	for at, e := range all.entries {
+		q := &c.Registry.Queues[at]
+		if e.view.queue == q {
+			s.Groups = append(s.Groups, all.surveyGroup(e.view))
+			continue
+		}
+		g := s.Groups[1+all.places[e.view.id]]
+		g.ID = q.Metadata.UID
+		g.Epoch = int32(clamp(e.dormant.Term))
+		g.all = all
+		g.Quorum = GroupQuorum{Group: QueueGroup(q.Metadata.Name)}
+		s.Groups = append(s.Groups, g)
 	}
 	for _, m := range c.Registry.Nodes {
 		n := SurveyedNode{QuorumNode: quorumNode(m)}

@@ -31,7 +31,7 @@ type Transfer struct {
 
 // PlanTransfer returns the transfer that a request asks for, or why it cannot succeed.
 func PlanTransfer(c *Cluster, q TransferRequest) (t Transfer, err error) {
-	v := c.viewOf(q.Group)
+	v := c.census().viewOf(q.Group)
 	var to uint64
 	if n := c.nodeNamed(q.To); n != nil {
 		to = n.Number()
@@ -57,7 +57,8 @@ func PlanTransfer(c *Cluster, q TransferRequest) (t Transfer, err error) {
 			return t, unsafe("%s does not answer or is catching up, and must be in "+
 				"sync first: `weida quorum describe %s --replication` shows it", q.To, shellWord(q.Group))
 		}
-		response := TransferResponse{Group: q.Group, From: c.nameOf(v.node), To: q.To, Begun: v.node.Node != to}
+		leads := v.node.Node == to && v.on(to).leads()
+		response := TransferResponse{Group: q.Group, From: c.nameOf(v.node), To: q.To, Begun: !leads}
 		t = Transfer{Group: v.id, To: to, Response: response}
 		if v.queue == nil {
 			return t, nil

@@ -2,9 +2,9 @@ package status
 
 import (
 	"slices"
+	"strings"
 
 	"weida/broker/control"
-	"weida/internal/lists"
 )
 
 // ControlName is the name of the control group.
@@ -15,6 +15,15 @@ const ControlID = 1
 
 // QueueGroup returns the name of a queue's group.
 func QueueGroup(name string) string { return "queue/" + name }
+
+// FindGroup returns the index in the registry of the queue whose group has a name.
+func FindGroup(reg *Registry, group string) (at int, found bool) {
+	name, isQueue := strings.CutPrefix(group, QueueGroup(""))
+	at, found = slices.BinarySearchFunc(reg.Queues, name, func(q control.Queue, name string) int {
+		return strings.Compare(q.Metadata.Name, name)
+	})
+	return at, found && isQueue
+}
 
 // view collects what the nodes report about one group.
 type view struct {
@@ -42,6 +51,8 @@ type view struct {
 	replicated bool
 	// unmet is why the queue's latest spec cannot take effect, or nil.
 	unmet *control.Condition
+	// alike has the indexes in the registry of the later dormant queues that are like this one.
+	alike []int32
 }
 
 // replicaOn is a node's report of its replica.
@@ -57,31 +68,6 @@ type replicaProblem struct {
 	failure    *Failure
 }
 
-// views returns all groups: the control group, then the queues by name.
-func (c *Cluster) views() []*view {
-	byID := make(map[uint64]*view, len(c.Registry.Queues)+1)
-	list := []*view{{name: ControlName, id: ControlID, factor: c.controlFactor()}}
-	for i := range c.Registry.Queues {
-		list = append(list, c.queueView(&c.Registry.Queues[i]))
-	}
-	for _, v := range list {
-		byID[v.id] = v
-	}
-	for i := range c.Facts {
-		noteProblems(&c.Facts[i], byID)
-		for j := range c.Facts[i].Groups {
-			g := &c.Facts[i].Groups[j]
-			if v := byID[g.ID]; v != nil {
-				v.see(&c.Facts[i], g)
-			}
-		}
-	}
-	return list
-}
-
-// judgedViews is views without the queues that fail no check.
-func (c *Cluster) judgedViews() []*view { return slices.DeleteFunc(c.views(), c.exempts) }
-
 // settleMS is how long a temporary queue may take to start or to be deleted, in milliseconds.
 const settleMS = 10_000
 
@@ -96,11 +82,6 @@ func (c *Cluster) exempts(v *view) bool {
 }
 
 func (v *view) exclusive() bool { return v.queue != nil && v.queue.Spec.IsExclusive() }
-
-// viewOf returns the group with a name, or nil.
-func (c *Cluster) viewOf(name string) *view {
-	return lists.First(c.views(), func(v *view) bool { return v.name == name })
-}
 
 // queueView returns the view of a queue before any node's report. While its spec cannot be met, it is judged by the
 // replicas that it has.
@@ -148,7 +129,7 @@ func (v *view) see(f *Facts, g *Group) {
 		v.damaged = append(v.damaged, replicaOn{f, g})
 	}
 	switch {
-	case g.Role == RoleLeader || g.Role == RoleOwner:
+	case g.leads():
 		if v.leader == nil || g.Term > v.leader.Term {
 			v.leader, v.node = g, f
 		}
@@ -170,14 +151,14 @@ func (v *view) on(node uint64) *Group {
 }
 
 // noteProblems adds a node's divergences and failures to the views of their groups.
-func noteProblems(f *Facts, byID map[uint64]*view) {
+func noteProblems(f *Facts, viewOf func(id uint64) *view) {
 	for i := range f.Diverged {
-		if v := byID[f.Diverged[i].Group]; v != nil {
+		if v := viewOf(f.Diverged[i].Group); v != nil {
 			v.problems = append(v.problems, replicaProblem{node: f, divergence: &f.Diverged[i]})
 		}
 	}
 	for i := range f.Failures {
-		if v := byID[f.Failures[i].UID]; v != nil && f.Failures[i].Reason != ReasonDiverged {
+		if v := viewOf(f.Failures[i].UID); v != nil && f.Failures[i].Reason != ReasonDiverged {
 			v.problems = append(v.problems, replicaProblem{node: f, failure: &f.Failures[i]})
 		}
 	}

@@ -54,7 +54,7 @@ func TestWaitsAreReported(t *testing.T) {
 			})
 		}
 		c.change(cluster)
-		list := cluster.notices()
+		list := cluster.census().notices()
 		if len(list) != 1 || !strings.Contains(list[0].Message, c.want) || list[0].Unhealthy != c.unhealthy {
 			t.Errorf("%s: %+v", name, list)
 		}

@@ -140,6 +140,8 @@ const (
 	LeasedAgain = 12
 	// ManyQueues raises the limits on the queues, exchanges and bindings of a cluster.
 	ManyQueues = 12
+	// BriefReports lets a node leave out the dormant replicas and the sizes that the asking node knows already.
+	BriefReports = 12
 )
 
 // Revocations lets the registry record the secrets that were revoked.

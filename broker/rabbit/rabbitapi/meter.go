@@ -130,10 +130,15 @@ func (m *meter) compare(queues []*control.Queue, list []reading, needed bool) (e
 		m.pruned = now
 	}
 	enough = true
-	earlier := make([]status.QueueCounts, len(list))
 	for i, q := range queues {
 		now := list[i].now
 		if now == nil {
+			continue
+		}
+		if now.Dormant {
+			delete(m.samples, now.UID)
+			list[i].before = now
+			list[i].total = m.tally.add(q, now)
 			continue
 		}
 		s := m.samples[now.UID]
@@ -151,8 +156,8 @@ func (m *meter) compare(queues []*control.Queue, list []reading, needed bool) (e
 		case now.At.Sub(s.newer.At) >= window:
 			s.older, s.newer = s.newer, *now
 		}
-		earlier[i] = s.older
-		list[i].before, list[i].total = &earlier[i], m.tally.add(q, now)
+		list[i].before = new(s.older)
+		list[i].total = m.tally.add(q, now)
 		// A new leader's first moments would understate the rate on which an autoscaler acts.
 		measured := now.Earlier != nil && (!needed || now.Earlier.In == 0)
 		enough = enough && (measured || now.At.Sub(s.older.At) >= windowMin)

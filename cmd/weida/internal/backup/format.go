@@ -12,7 +12,7 @@ import (
 
 // atPreviousVersion reports whether the cluster has the version of the previous release.
 func (b *backupRun) atPreviousVersion(ctx context.Context) (bool, error) {
-	cluster, err := b.api.Cluster(ctx)
+	cluster, err := b.api.BriefCluster(ctx)
 	if err != nil {
 		return false, err
 	}

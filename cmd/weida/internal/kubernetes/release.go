@@ -75,7 +75,7 @@ func statusOf(ctx context.Context, cluster remote.Cluster) (*adminclient.Cluster
 		return nil, err
 	}
 	defer api.Close()
-	return api.Cluster(ctx)
+	return api.BriefCluster(ctx)
 }
 
 const pollEvery = time.Second

@@ -108,7 +108,7 @@ func (w *drainWait) obstacle(ctx context.Context, n *status.Member) string {
 		return ""
 	}
 	w.lookedAt = time.Now()
-	c, err := w.api.Cluster(ctx)
+	c, err := w.api.BriefCluster(ctx)
 	if err != nil {
 		return "" // the next request for the node reports it
 	}
