@@ -22,6 +22,8 @@ type Node interface {
 	Try(m control.Mutation) control.Result
 	// Registry is the committed registry as of now.
 	Registry() status.Registry
+	// EmptyQueues returns those of some queues that are dormant and as described. It opens no replica.
+	EmptyQueues(ctx context.Context, queues []status.EmptyQueue) []status.EmptyQueue
 	// RegistryOfName suffices to show the queue or the exchange with a name. Its cost does not depend on the others.
 	RegistryOfName(name string) status.Registry
 	// Changes returns the changes after a version, as control.State.Changes does.

@@ -45,7 +45,7 @@ func (s *resourceRoutes) routes() (all []httpapi.Route) {
 		}
 	}
 	all = append(all, s.revocationRoutes()...)
-	all = append(all, s.reviewRoute())
+	all = append(all, s.reviewRoute(), s.emptyQueuesRoute())
 	return append(all, httpapi.JSON(s.outdatedQueues, httpapi.Route{
 		Method: "GET", Path: "/v1/outdated-queues", Needs: httpapi.ClusterViewer,
 		Summary: "list the queues whose specs the present defaults would change",

@@ -15,7 +15,7 @@ import (
 )
 
 // reviewBodyMax bounds the manifests of one review, in bytes.
-const reviewBodyMax = 32 << 20
+const reviewBodyMax = 128 << 20
 
 var paramReviewDelete = httpapi.Param{Name: "delete", Doc: "1 judges the deletion of the resources instead"}
 

@@ -2253,6 +2253,35 @@ paths:
             application/json:
               schema:
                 $ref: "#/components/schemas/ErrorBody"
+  /v1/empty-queues:
+    post:
+      summary: list those of some queues that are dormant and empty; it opens no replica, and changes nothing
+      x-permission: cluster-admin
+      parameters:
+      - name: X-Weida
+        in: header
+        required: true
+        schema:
+          const: "1"
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              $ref: "#/components/schemas/EmptyQueuesInput"
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/EmptyQueues"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
   /v1/outdated-queues:
     get:
       summary: list the queues whose specs the present defaults would change
@@ -6946,6 +6975,50 @@ components:
       - l
       - live
       - at
+    EmptyQueue:
+      type: object
+      properties:
+        uid:
+          type: integer
+          format: uint64
+        in:
+          type: integer
+          format: uint64
+      required:
+      - uid
+      - in
+    EmptyQueueInput:
+      type: object
+      properties:
+        uid:
+          type: integer
+          format: uint64
+        in:
+          type: integer
+          format: uint64
+      additionalProperties: false
+      required:
+      - uid
+      - in
+    EmptyQueues:
+      type: object
+      properties:
+        items:
+          type: array
+          items:
+            $ref: "#/components/schemas/EmptyQueue"
+      required:
+      - items
+    EmptyQueuesInput:
+      type: object
+      properties:
+        items:
+          type: array
+          items:
+            $ref: "#/components/schemas/EmptyQueueInput"
+      additionalProperties: false
+      required:
+      - items
     EndResponse:
       type: object
       properties:

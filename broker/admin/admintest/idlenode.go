@@ -26,7 +26,8 @@ func (IdleNode) Try(control.Mutation) control.Result { return control.Result{} }
 
 func (IdleNode) Registry() status.Registry { return status.Registry{} }
 
-// RegistryOfName implements admin.Node.
+func (IdleNode) EmptyQueues(context.Context, []status.EmptyQueue) []status.EmptyQueue { return nil }
+
 func (IdleNode) RegistryOfName(string) status.Registry { return status.Registry{} }
 
 func (IdleNode) Changes(uint64, int) status.Changes { return status.Changes{} }

@@ -55,7 +55,7 @@ func newFakeNode(queues int) *fakeNode {
 func (n *fakeNode) Registry() status.Registry { return n.registry }
 
 func (n *fakeNode) RegistryOfName(string) status.Registry { return n.registry }
-func (n *fakeNode) Local() status.Facts       { return n.facts }
+func (n *fakeNode) Local() status.Facts                   { return n.facts }
 
 func (n *fakeNode) ReadState(f func(*control.State)) { f(n.state) }
 

@@ -127,6 +127,17 @@ func (c *Client) PreviewCut(ctx context.Context, queue string, before uint64) (*
 	})
 }
 
+// EmptyQueues returns those of some queues that are dormant and as described. It opens no replica.
+func (c *Client) EmptyQueues(ctx context.Context, queues []status.EmptyQueue) ([]status.EmptyQueue, error) {
+	r := post("/v1/empty-queues", nil, status.EmptyQueues{Items: queues})
+	r.ReadOnly = true
+	answer, err := call[status.EmptyQueues](ctx, c, r)
+	if err != nil {
+		return nil, err
+	}
+	return answer.Items, nil
+}
+
 // Hold keeps a queue's dead letters in it for a time. With 0 it ends the hold with that id.
 func (c *Client) Hold(ctx context.Context, queue string, id uint64, d time.Duration) (*status.Hold, error) {
 	query := set(set(url.Values{}, "id", id), "for", d)

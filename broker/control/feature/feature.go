@@ -142,6 +142,8 @@ const (
 	ManyQueues = 12
 	// BriefReports lets a node leave out the dormant replicas and the sizes that the asking node knows already.
 	BriefReports = 12
+	// EmptyQueues lets a node ask the others which of their replicas are dormant and empty.
+	EmptyQueues = 12
 )
 
 // Revocations lets the registry record the secrets that were revoked.

@@ -117,7 +117,8 @@ func Interleave(binds, specs []Step, places []Place) (order []int) {
 		done[next] = true
 		order = append(order, next)
 		at, _ := slices.BinarySearch(pending, next)
-		pending = slices.Delete(pending, at, at+1)
+		copy(pending[1:], pending[:at]) // it is usually near the front
+		pending = pending[1:]
 	}
 	return order
 }

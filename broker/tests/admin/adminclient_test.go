@@ -34,6 +34,8 @@ func TestCallsAgainstNode(t *testing.T) {
 		expect("create", nil, func() bool { return ok && refused.Code == wire.AlreadyExists && refused.Now != nil })
 		outdated, err := c.OutdatedQueues(ctx)
 		expect("outdated queues", err, func() bool { return len(outdated) == 0 })
+		empty, err := c.EmptyQueues(ctx, []status.EmptyQueue{{UID: made.Metadata.UID}})
+		expect("an open queue is not dormant", err, func() bool { return len(empty) == 0 })
 		exchange := adminclient.NewManifest(control.KindExchange, "x", struct{}{})
 		made, err = c.Create(ctx, exchange, adminclient.ChangeOptions{})
 		expect("create an exchange", err, func() bool { return made.Created })

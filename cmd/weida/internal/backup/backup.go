@@ -47,8 +47,9 @@ type backupRun struct {
 	exclusive map[string]bool   // the names of the queues that are left out for that reason
 	exchanges map[string]bool   // all of the cluster; true if the file has one with all its bindings
 	names     map[uint64]string // of the queues that it takes, by uid
-	listed    time.Time         // when it began to list the resources
-	awaited   string            // the queue that the backup was waiting for when it failed
+	empty     emptyRun
+	listed    time.Time // when it began to list the resources
+	awaited   string    // the queue that the backup was waiting for when it failed
 }
 
 // Take writes a backup file. The file appears only when it is complete and flushed.
@@ -155,13 +156,21 @@ func (b *backupRun) queues(ctx context.Context, queues []*adminclient.Resource, 
 	for i, it := range queues {
 		for _, source := range slices.DeleteFunc(toHold[i], neverPlaced) {
 			h, err := beginHold(ctx, b.api, source, b.Timeout)
+			b.empty.forgetEmpty()
 			if err == nil {
 				held[source.Metadata.Name] = h
 			} else if !errors.Is(err, errQueueDeleted) {
 				return b.queueFailure(ctx, source.Metadata.Name, err)
 			}
 		}
-		line, err := b.watchedQueue(ctx, it)
+		var line Line
+		var err error
+		if b.isEmpty(ctx, queues[i:]) {
+			line, err = b.queue(ctx, it, true)
+		} else {
+			line, err = b.watchedQueue(ctx, it)
+			b.empty.forgetEmpty()
+		}
 		if err == nil {
 			err = held.end(ctx, it.Metadata.Name)
 		}
@@ -309,20 +318,20 @@ func (b *backupRun) watchedQueue(ctx context.Context, it *adminclient.Resource) 
 		return fmt.Sprintf("%swaiting for queue/%s (--skip-queue %s leaves it out): %s", eraseBar, name,
 			wording.ShellQuote(name), why)
 	})
-	line, err := b.queue(ctx, it)
+	line, err := b.queue(ctx, it, neverPlaced(it))
 	if w.Halt() && err != nil {
 		b.awaited = name
 	}
 	return line, err
 }
 
-// queue copies one queue.
-func (b *backupRun) queue(ctx context.Context, it *adminclient.Resource) (Line, error) {
+// queue copies one queue. It reads no queue that is known to be empty.
+func (b *backupRun) queue(ctx context.Context, it *adminclient.Resource, empty bool) (Line, error) {
 	line := Line{Kind: it.Kind, Name: it.Metadata.Name, Result: "saved"}
 	if err := b.writer.BeginQueue(resourceOf(it)); err != nil {
 		return line, err
 	}
-	if neverPlaced(it) {
+	if empty {
 		return line, b.writer.EndQueue(nil)
 	}
 	if it.Metadata.DeletionTimestamp != 0 {

@@ -40,9 +40,10 @@ func succeed(t *testing.T, err error) {
 	}
 }
 
-func startTestCluster(t *testing.T, nodes int) *testCluster {
+func startTestCluster(t *testing.T, nodes int, options ...inprocess.Option) *testCluster {
 	t.Helper()
-	c := &testCluster{Cluster: inprocess.Start(t, nodes, inprocess.AdminPort, inprocess.AdminRole)}
+	options = append(options, inprocess.AdminPort, inprocess.AdminRole)
+	c := &testCluster{Cluster: inprocess.Start(t, nodes, options...)}
 	c.MakeQueue("demo", control.QueueSpec{Replicas: nodes})
 	var addresses []string
 	for _, n := range c.Nodes {
@@ -145,7 +146,7 @@ func (c *testCluster) backUp(meanwhile func() error) (*hookedFile, Line) {
 	b := &backupRun{api: c.api, client: c.client, bar: &terminal.Bar{}, Options: Options{Timeout: inprocess.Timeout}}
 	b.writer, err = archive.NewWriter(file, archive.Header{ID: "test"})
 	c.Check(err)
-	line, err := b.queue(c.T.Context(), c.queue())
+	line, err := b.queue(c.T.Context(), c.queue(), false)
 	c.Check(errors.Join(err, b.writer.Close()))
 	return file, line
 }

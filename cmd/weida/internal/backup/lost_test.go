@@ -47,7 +47,7 @@ func TestBackupOfALostMessage(t *testing.T) {
 		defer func() { succeed(t, out.Close()) }()
 		b.writer, err = archive.NewWriter(out, archive.Header{ID: "test"})
 		succeed(t, err)
-		if _, err = b.queue(c.Ctx, c.queue()); !adminclient.HasCode(err, wire.BodyDamaged) {
+		if _, err = b.queue(c.Ctx, c.queue(), false); !adminclient.HasCode(err, wire.BodyDamaged) {
 			t.Fatalf("the backup ends with %v", err)
 		}
 		said := b.queueFailure(c.Ctx, "demo", err).Error()

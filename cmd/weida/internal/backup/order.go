@@ -176,24 +176,34 @@ func sortTargetsFirst(queues []*restoreStep) {
 			member.inCycle = true
 		}
 	}
+	markDefaultExchanges(queues)
+}
+
+// markDefaultExchanges treats a queue whose dead letters go through the default exchange as part of a cycle with all
+// queues that they can reach. That exchange needs no bindings, so it routes during the restore.
+func markDefaultExchanges(queues []*restoreStep) {
+	lastFilled := make(map[string]*restoreStep) // by prefix
 	for _, s := range queues {
-		s.markDefaultExchange(queues)
+		prefix, ok := policyOf(s.spec()).DefaultExchangePrefix()
+		if !ok {
+			continue
+		}
+		if _, marked := lastFilled[prefix]; !marked {
+			lastFilled[prefix] = markCycle(queues, prefix)
+		}
+		s.earlyFor = cmp.Or(lastFilled[prefix], s.earlyFor)
 	}
 }
 
-// markDefaultExchange treats a queue whose dead letters go through the default exchange as part of a cycle with all
-// queues that they can reach. That exchange needs no bindings, so it routes during the restore.
-func (s *restoreStep) markDefaultExchange(queues []*restoreStep) {
-	prefix, ok := policyOf(s.spec()).DefaultExchangePrefix()
-	if !ok {
-		return
-	}
-	for _, other := range queues {
-		if !strings.HasPrefix(other.manifest.Name, prefix) {
-			continue
-		}
-		if other.inCycle = true; other.left() > 0 {
-			s.earlyFor = other
+// markCycle marks the queues with a prefix, and returns the last of them that has messages to load, or nil.
+func markCycle(queues []*restoreStep, prefix string) (lastFilled *restoreStep) {
+	for _, s := range queues {
+		if strings.HasPrefix(s.manifest.Name, prefix) {
+			s.inCycle = true
+			if s.left() > 0 {
+				lastFilled = s
+			}
 		}
 	}
+	return lastFilled
 }

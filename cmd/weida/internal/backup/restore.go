@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"weida/broker/api/adminclient"
@@ -15,9 +16,11 @@ import (
 	"weida/broker/control"
 	"weida/broker/control/kinds"
 	"weida/broker/rabbit/rabbitspec"
+	"weida/broker/wire"
 	"weida/cmd/weida/internal/archive"
 	"weida/cmd/weida/internal/remote"
 	"weida/cmd/weida/internal/terminal"
+	"weida/internal/lists"
 )
 
 // RestoreOptions are the choices of a restore.
@@ -290,25 +293,56 @@ func (r *restoreRun) loadAll(ctx context.Context, queues []*restoreStep, bytes u
 	return nil
 }
 
-// create creates the resources that do not exist.
-func (r *restoreRun) create(ctx context.Context, steps []*restoreStep) (err error) {
-	for _, s := range steps {
-		if s.existing != nil {
-			continue
+// create creates the resources that do not exist. Each creation waits for a flush, so a long list of queues is sent in
+// parallel batches.
+func (r *restoreRun) create(ctx context.Context, steps []*restoreStep) error {
+	steps = lists.Filter(steps, func(s *restoreStep) bool { return s.existing == nil })
+	for sent := 0; sent < len(steps); {
+		batch := steps[sent:][:batchSize(steps, sent)]
+		sent += len(batch)
+		errs := make([]error, len(batch))
+		var all sync.WaitGroup
+		for i, s := range batch {
+			all.Go(func() { errs[i] = r.createOne(ctx, s) })
 		}
-		o := adminclient.ChangeOptions{IgnoreQuotas: r.ignoresQuotas(s)}
-		ctx := ctx
-		if len(s.harms) > 0 {
-			ctx = adminclient.WithConsent(ctx)
-		}
-		s.existing, err = r.api.Create(ctx, s.manifest, o)
-		local := s.manifest.Name[strings.LastIndexByte(s.manifest.Name, '/')+1:]
-		if err != nil && s.manifest.Kind == control.KindExchange && rabbitspec.StandardType(local) != "" {
-			s.existing, err = r.api.Apply(ctx, s.manifest, o) // a restored policy may have made the cluster store it
-		}
-		if err != nil {
-			return s.failed(err)
+		all.Wait()
+		for i, err := range errs {
+			if len(batch) > 1 && adminclient.HasCode(err, wire.NotCommitted) { // the node was busy
+				err = r.createOne(ctx, batch[i])
+			}
+			if err != nil {
+				return batch[i].failed(err)
+			}
 		}
 	}
 	return nil
+}
+
+// batchSize returns how many steps from the index from can be created in parallel. A batch has only queues, and none
+// together with its dead-letter queue.
+func batchSize(steps []*restoreStep, from int) int {
+	if from < adminclient.ParallelMax {
+		return 1
+	}
+	next, names := steps[from:min(from+adminclient.ParallelMax, len(steps))], make(map[string]bool)
+	for n, s := range next {
+		if s.queue == nil || names[policyOf(s.manifest.Spec).DeadLetterQueue] {
+			return max(n, 1)
+		}
+		names[s.manifest.Name] = true
+	}
+	return len(next)
+}
+
+func (r *restoreRun) createOne(ctx context.Context, s *restoreStep) (err error) {
+	o := adminclient.ChangeOptions{IgnoreQuotas: r.ignoresQuotas(s)}
+	if len(s.harms) > 0 {
+		ctx = adminclient.WithConsent(ctx)
+	}
+	s.existing, err = r.api.Create(ctx, s.manifest, o)
+	local := s.manifest.Name[strings.LastIndexByte(s.manifest.Name, '/')+1:]
+	if err != nil && s.manifest.Kind == control.KindExchange && rabbitspec.StandardType(local) != "" {
+		s.existing, err = r.api.Apply(ctx, s.manifest, o) // a restored policy may have made the cluster store it
+	}
+	return err
 }

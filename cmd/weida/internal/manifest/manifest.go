@@ -22,7 +22,7 @@ import (
 )
 
 // manifestMax bounds one file, in bytes.
-const manifestMax = 16 << 20
+const manifestMax = 128 << 20
 
 // envelope lists every key that a document may have. Keys that the node sets are ignored, so that the output of get
 // can be applied.

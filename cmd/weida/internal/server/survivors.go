@@ -8,8 +8,8 @@ import (
 	"weida/internal/text/input"
 )
 
-// surveyFileMax bounds a survey file, in bytes.
-const surveyFileMax = 32 << 20
+// surveyFileMax bounds a survey file, in bytes. The file has the whole registry.
+const surveyFileMax = 512 << 20
 
 // AddSurvivors adds the stopped nodes of this host by their node files, and those of other hosts by their survey files.
 // If the recovery will write, the process becomes the user who owns the nodes' files.
