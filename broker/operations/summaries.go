@@ -23,9 +23,6 @@ const (
 	summaryPoll    = 2 * time.Second
 	replicasInPoll = 2000
 	changesInPoll  = 200
-	// unparkedPause is how long a replica has to be idle for a summary if its log has not parked. On a loaded node, a
-	// queue that gets a message every few seconds therefore makes none.
-	unparkedPause = 10 * time.Second
 	// summaryPauseMax limits how long a queue that was used again has to be idle before its next summary.
 	summaryPauseMax = 5 * time.Minute
 	// dormantBytesMax limits the log of a dormant replica, because it is verified in one piece.
@@ -121,9 +118,10 @@ func (s *summaryState) see(now time.Time, used bool, key summaryKey) {
 	}
 }
 
+// summaryDue waits for the log to park, so that summaries share the budget of the node's other idle writes. On a loaded
+// node, a queue that gets a message every few seconds makes none.
 func (s *summaryState) summaryDue(now time.Time, parked bool) bool {
-	idle := now.Sub(s.since)
-	return !s.recorded && idle >= s.pause-summaryPoll && (parked || idle >= unparkedPause)
+	return parked && !s.recorded && now.Sub(s.since) >= s.pause-summaryPoll
 }
 
 func isTroubled(s *raftstore.Status) bool {
