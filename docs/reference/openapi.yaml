@@ -8825,6 +8825,9 @@ components:
           anyOf:
           - $ref: "#/components/schemas/Disk"
           - type: "null"
+        dormant:
+          type: integer
+          format: int
         unopened:
           type: integer
           format: int

@@ -246,6 +246,9 @@ func (s *census) live(number uint64) *MemberLive {
 		if g != nil && g.leads() {
 			l.Leads += queues
 		}
+		if g != nil && g.Dormant {
+			l.Dormant += queues
+		}
 	}
 	for i := range f.Groups {
 		g := &f.Groups[i]

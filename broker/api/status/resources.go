@@ -82,6 +82,8 @@ type MemberLive struct {
 	Replicas int    `json:"replicas"` // of queues, open or not
 	Leads    int    `json:"leads"`    // groups that it leads or owns
 	Disk     *Disk  `json:"disk"`     // nil: not known
+	// Dormant counts its replicas that are closed until they are needed.
+	Dormant int `json:"dormant,omitempty"`
 	// Unopened counts the logs that it has yet to open after its start.
 	Unopened int `json:"unopened,omitempty"`
 	// Build is left out if the node did not answer.
