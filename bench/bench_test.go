@@ -284,9 +284,12 @@ func TestTrafficComparesEachRival(t *testing.T) {
 func TestColdStartBesideStatusWait(t *testing.T) {
 	tier.System(t)
 	t.Parallel()
-	o, _ := measured(t, new(coldstart.Bench), "--queues 3 --status-wait --rest 100ms")
+	o, _ := measured(t, new(coldstart.Bench), "--queues 3 --status-wait --rest 100ms --busy 2 --each")
 	if m := o.ColdStarts[0]; m.Start.Healthy <= 0 || m.Rejoins.Healthy <= 0 || m.Idle == nil {
 		t.Errorf("%+v, %+v", m.Start, m.Rejoins)
+	}
+	if m := o.ColdStarts[0]; len(m.Tenths) != 3 || m.First.Queues != 2 || m.Busy.Rate <= 0 || len(m.Outage.RSS) != 2 {
+		t.Errorf("%+v", m)
 	}
 }
 

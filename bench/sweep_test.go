@@ -94,7 +94,7 @@ func TestSweepBesideAWeidaBinary(t *testing.T) {
 func TestSweepRefusesBadFlags(t *testing.T) {
 	t.Setenv("WEIDA_RABBITMQ", t.TempDir())
 	for args, want := range map[string]string{
-		"--queues 0":                 "--queues 0: want 1 to 10000",
+		"--queues 0":                 "--queues 0: want 1 to 100000",
 		"--sizes 1M":                 "ambiguous",
 		"--sizes 0":                  "want 1 B to 8 MiB",
 		"--sizes 9MiB":               "want 1 B to 8 MiB",

@@ -22,8 +22,9 @@ import (
 	"weida/bench/internal/load"
 )
 
-// setupTimeout limits the start of the cluster with its streams, and the opening of a session.
-const setupTimeout = 5 * time.Minute
+// setupTimeout limits the start of the cluster with its streams, and the opening of a session. A sweep has
+// its own limit, which is lower by default.
+const setupTimeout = 30 * time.Minute
 
 var kinds = []string{
 	"nats-always", "nats-always-s2", "nats-always-tls", "nats-default", "nats-default-tls", orderedKind,

@@ -153,6 +153,11 @@ func (n *Cluster) Await(ctx context.Context, timeout time.Duration, check func()
 // CreateQueues creates queues up to the given count as `weida apply --wait` does: it applies 64 at a time, and then
 // waits until none is pending.
 func (n *Cluster) CreateQueues(ctx context.Context, queues int) error {
+	return n.AddQueues(ctx, 0, queues)
+}
+
+// AddQueues is CreateQueues for a cluster that has some of the queues.
+func (n *Cluster) AddQueues(ctx context.Context, present, queues int) error {
 	api := n.Admins[0]
 	spec := control.QueueSpec{
 		Replicas: n.Spec.Replicas, Durability: n.Spec.Durability, Compression: n.Spec.Compression,
@@ -160,7 +165,7 @@ func (n *Cluster) CreateQueues(ctx context.Context, queues int) error {
 	}
 	defer api.Close() // its connections would count towards the node's memory
 	const batch = adminclient.ParallelMax
-	for from := 0; from < queues; from += batch {
+	for from := present; from < queues; from += batch {
 		err := runner.ForEach(min(batch, queues-from), batch, func(i int) error {
 			spec := spec
 			if from+i == 0 && n.Spec.Stream != nil {

@@ -11,8 +11,13 @@
 // include their answers to the benchmark's polls. The pause between two polls is three times as long as the last one
 // took, so the end is seen late by up to that much.
 //
-// --idle leaves the queues idle before the kill. --each then publishes a first message to every queue through one
-// client: to 100 queues one after the other, and to the others 64 at a time.
+// The queues are created in tenths, and each has its rate. --idle then leaves them idle before the kill. A node with
+// many queues needs that time to record their summaries, without which it opens all of them at its start.
+//
+// After the start, up to 100 queues get a first message, one after the other and through one client. The same follows
+// the death of a node, for other queues that it has led. --busy puts the load of bench sweep on the first queues.
+// --each publishes a message to every queue, 64 at a time. The time of the status is that of the request which
+// weida status makes.
 //
 // --rest measures the CPU time of the idle nodes after the start. In the first minutes that includes the checkpoints of
 // the elections and the first scrub.
@@ -34,6 +39,7 @@ import (
 	"weida/broker/api/adminclient"
 	"weida/broker/api/status"
 	"weida/fuzz/testbed"
+	"weida/internal/lists"
 )
 
 // Bench holds the flags of the command, and its results.
@@ -43,6 +49,7 @@ type Bench struct {
 	statusWait bool
 	idle, rest time.Duration
 	each       bool
+	busy       int
 	bin        string
 	cli        string // the program that runs `status --wait`
 
@@ -53,9 +60,16 @@ type Bench struct {
 type coldStart struct {
 	Queues  int            `json:"queues"`
 	Create  float64        `json:"create_seconds"`
-	Start   recovery       `json:"start"`                // of all nodes
-	Idle    *float64       `json:"idle_cores,omitempty"` // of all nodes, after the start
-	First   *firstMessages `json:"first_messages,omitempty"`
+	Tenths  []float64      `json:"created_per_second"` // of each tenth
+	Created snapshot       `json:"created"`            // after --idle
+	Started snapshot       `json:"started"`            // after the start and --rest
+	Busy    *busyQueues    `json:"busy,omitempty"`
+	Each    *float64       `json:"each_seconds,omitempty"` // until all queues have a message
+	Outage  *snapshot      `json:"outage,omitempty"`       // after the death
+	Orphans *firstMessages `json:"orphans,omitempty"`      // of queues that the dead node has led
+	Start   recovery       `json:"start"`                  // of all nodes
+	Idle    *float64       `json:"idle_cores,omitempty"`   // of all nodes, after the start
+	First   firstMessages  `json:"first_messages"`
 	Death   *recovery      `json:"death,omitempty"`  // of one node
 	Rejoins *recovery      `json:"return,omitempty"` // of that node
 }
@@ -83,7 +97,8 @@ func (o *Bench) Declare(f *runner.Flags) {
 	f.BoolVar(&o.statusWait, "status-wait", false,
 		"run weida status --wait from each start; its exit says when the cluster is healthy, in place of polls")
 	f.DurationVar(&o.idle, "idle", 0, "how long the queues are idle before the cold start")
-	f.BoolVar(&o.each, "each", false, "after the cold start and --rest, publish a first message to each queue")
+	f.BoolVar(&o.each, "each", false, "after the cold start and --rest, publish a message to each queue")
+	f.Number(&o.busy, "busy", 0, 0, "after the cold start, measure the rate of `N` busy queues among the others")
 	f.DurationVar(&o.rest, "rest", 0, "after the cold start, idle this long, and then as long while the CPU is measured")
 	f.StringVar(&o.bin, "weida", "", "a weida binary for the nodes and for --status-wait, in place of this build")
 	f.Runs(1, "how often each cluster goes through the events")
@@ -101,10 +116,9 @@ func (o *Bench) Measure(ctx context.Context, r *runner.Run) (err error) {
 		r.Announce(report.Plural(queues, "queue"))
 		spec := cluster.Spec{Queues: 1, Replicas: 3, Bin: o.bin}
 		err := cluster.WithTrial(ctx, r, spec, func(t *cluster.Trial) {
-			created := t.Elapsed(func() error { return t.Cluster.CreateQueues(ctx, queues) })
-			r.Announce(fmt.Sprintf("created in %.2f s", created))
+			created := create(r, t, queues)
 			for range r.Samples {
-				o.ColdStarts = append(o.ColdStarts, o.measureEvents(r, t, coldStart{Queues: queues, Create: created}))
+				o.ColdStarts = append(o.ColdStarts, o.measureEvents(r, t, created))
 			}
 		})
 		if err != nil {
@@ -115,30 +129,57 @@ func (o *Bench) Measure(ctx context.Context, r *runner.Run) (err error) {
 	return nil
 }
 
+// create creates the queues, and returns the figures of that.
+func create(r *runner.Run, t *cluster.Trial, queues int) coldStart {
+	m := coldStart{Queues: queues}
+	for tenth := range 10 {
+		if from, to := queues*tenth/10, queues*(tenth+1)/10; to > from && t.Err == nil {
+			seconds := t.Elapsed(func() error { return t.Cluster.AddQueues(t.Ctx, from, to) })
+			m.Create += seconds
+			m.Tenths = append(m.Tenths, float64(to-from)/seconds)
+			r.Announce(fmt.Sprintf("%d created in %.2f s", to, m.Create))
+		}
+	}
+	return m
+}
+
 // measureEvents returns m with its recoveries.
 func (o *Bench) measureEvents(r *runner.Run, t *cluster.Trial, m coldStart) coldStart {
 	t.AwaitLeaders()
 	t.Do(func() error { return awaitHealthy(t.Ctx, t.Cluster) })
 	t.Pause(o.idle)
+	m.Created = takeSnapshot(t)
 	r.Announce("cold start")
 	newest := cluster.QueueName(m.Queues - 1)
-	m.Start = o.recover(t, t.Cluster.Nodes, t.Cluster.Nodes, newest)
+	m.Start = o.recover(t, t.Cluster.Nodes, t.Cluster.Nodes, newest, func() {})
 	if o.rest > 0 {
 		t.Pause(o.rest)
 		m.Idle = new(t.IdleCores(o.rest))
 	}
+	m.Started = takeSnapshot(t)
+	unused := listQueues(t)
+	unused = slices.DeleteFunc(unused, func(q queueFacts) bool { return q.name == newest })
+	m.First, unused = publishFirst(t, unused, "")
+	if o.busy > 0 {
+		m.Busy = new(measureBusy(t, min(o.busy, m.Queues)))
+	}
 	if o.each {
-		m.First = new(publishToEach(t, m.Queues))
+		m.Each = new(publishToEach(t, m.Queues))
 	}
 	if !o.outage {
 		return m
 	}
 	r.Announce(fmt.Sprintf("logs open after %.2f s, healthy after %.2f s", m.Start.Open, m.Start.Done))
 	t.AwaitLeaders()
-	victim := []*testbed.Node{t.Cluster.Nodes[t.Leader(newest).Node]}
-	m.Death = new(o.recover(t, victim, nil, newest))
+	leader := lists.First(listQueues(t), func(q queueFacts) bool { return q.name == newest }).leader
+	victim := lists.Filter(t.Cluster.Nodes, func(x *testbed.Node) bool { return x.Name == leader })
+	m.Death = new(o.recover(t, victim, nil, newest, func() {
+		orphans, _ := publishFirst(t, unused, leader)
+		m.Orphans = &orphans
+		m.Outage = new(takeSnapshot(t))
+	}))
 	r.Announce(fmt.Sprintf("after the death of a node, all have leaders after %.2f s", m.Death.Done))
-	m.Rejoins = new(o.recover(t, nil, victim, newest))
+	m.Rejoins = new(o.recover(t, nil, victim, newest, func() {}))
 	return m
 }
 
@@ -161,11 +202,12 @@ func (o *Bench) watchHealth(ctx context.Context, n *cluster.Cluster) (await func
 	return func() error { return <-ended }
 }
 
-// recover kills some nodes and starts some, publishes to one queue, and waits for the end of the event.
-func (o *Bench) recover(t *cluster.Trial, kill, start []*testbed.Node, queue string) (m recovery) {
+// recover kills some nodes and starts some, publishes to one queue, and waits for the end of the event. It then
+// calls ended at once.
+func (o *Bench) recover(t *cluster.Trial, kill, start []*testbed.Node, queue string, ended func()) (m recovery) {
 	ctx, cancel := context.WithTimeout(t.Ctx, cluster.RecoveryTimeout)
 	defer cancel()
-	n, before := t.Cluster, t.Terms()
+	n, before := t.Cluster, terms(t)
 	for _, x := range kill {
 		t.Do(x.Kill)
 	}
@@ -202,7 +244,8 @@ func (o *Bench) recover(t *cluster.Trial, kill, start []*testbed.Node, queue str
 	m.Served, m.Done = servedAfter.Seconds(), time.Since(began).Seconds()
 	used := cluster.Get(t, n.Usage)
 	m.Work, m.PeakRSS = (used.CPU - cpuBefore).Seconds(), used.PeakRSS
-	for name, term := range t.Terms() {
+	ended()
+	for name, term := range terms(t) {
 		m.TermRise = max(m.TermRise, term-before[name])
 	}
 	return m
@@ -237,10 +280,10 @@ func awaitLed(ctx context.Context, n *cluster.Cluster) error {
 func awaitCluster(ctx context.Context, n *cluster.Cluster, ok func(*adminclient.Cluster) bool) error {
 	ctx, cancel := context.WithTimeout(ctx, cluster.RecoveryTimeout)
 	defer cancel()
-	api := n.Admins[slices.IndexFunc(n.Nodes, (*testbed.Node).Alive)]
+	api := n.Admins[firstRunning(n)]
 	for {
 		began := time.Now()
-		s, err := api.Cluster(ctx)
+		s, err := api.BriefCluster(ctx)
 		if err == nil && ok(s) {
 			return nil
 		} else if err == nil {
@@ -256,16 +299,25 @@ func awaitCluster(ctx context.Context, n *cluster.Cluster, ok func(*adminclient.
 func (o *Bench) WriteText(w io.Writer) {
 	for _, m := range o.ColdStarts {
 		fmt.Fprintf(w, "\n%s of 3 replicas, created in %.2f s\n", report.Plural(m.Queues, "queue"), m.Create)
+		fmt.Fprintf(w, "  queues a second in each tenth: %.0f\n", m.Tenths)
+		m.Created.write(w, "before the kill")
 		m.Start.write(w, "cold start", "healthy")
 		if m.Idle != nil {
 			fmt.Fprintf(w, "  idle: %.1f %% of a core\n", *m.Idle*100)
 		}
-		if f := m.First; f != nil {
-			fmt.Fprintf(w, "  first messages: one at a time, p50 %.1f ms and at most %.1f ms; all queues have one after "+
-				"%.2f s\n", f.MedianMS, f.MaxMS, f.All)
+		m.Started.write(w, "after the start")
+		m.First.write(w, "unused queues")
+		if b := m.Busy; b != nil {
+			fmt.Fprintf(w, "  %d busy queues: %.0f messages a second, %.0f µs of the nodes' CPU for each; RSS %s\n",
+				b.Queues, b.Rate, b.Micros, report.MiB(b.RSS))
+		}
+		if m.Each != nil {
+			fmt.Fprintf(w, "  all queues have a message after %.2f s\n", *m.Each)
 		}
 		if m.Death != nil {
 			m.Death.write(w, "kill -9 of a node", "all have leaders")
+			m.Orphans.write(w, "queues that it has led")
+			m.Outage.write(w, "without that node")
 			m.Rejoins.write(w, "its return", fmt.Sprintf("healthy after %.2f s, on the planned leaders", m.Rejoins.Healthy))
 		}
 	}
@@ -286,6 +338,10 @@ func (o *Bench) checkColdStarts(r *report.Report) {
 		of := report.Plural(m.Queues, "queue") + ": "
 		r.AtMost(of+"largest rise of a term", float64(m.Start.TermRise), 3)
 		r.AtMost(of+"seconds until a requested queue serves", m.Start.Served, 5)
+		if m.Queues > 10*fewQueues {
+			o.checkMany(r, of, m)
+			continue
+		}
 		r.Below(of+"peak RSS of a node, in MiB", float64(m.Start.PeakRSS)/(1<<20), 400)
 		if m.Queues == 10*fewQueues {
 			r.AtMost(of+"cold start against creation", m.Start.Done/m.Create, 1)
@@ -293,6 +349,21 @@ func (o *Bench) checkColdStarts(r *report.Report) {
 	}
 	o.checkGrowth(r, "cold start", func(m coldStart) *recovery { return &m.Start })
 	o.checkGrowth(r, "return of a node", func(m coldStart) *recovery { return m.Rejoins })
+}
+
+// checkMany has the targets of a cluster whose queues are mostly dormant.
+func (o *Bench) checkMany(r *report.Report, of string, m coldStart) {
+	r.AtMost(of+"peak RSS of a node, in MiB", float64(max(m.Created.PeakRSS, m.Started.PeakRSS))/(1<<20), 1536)
+	r.AtMost(of+"seconds until healthy after a cold start", m.Start.Healthy, 30)
+	r.AtMost(of+"seconds of the status", m.Started.Status, 2)
+	r.AtMost(of+"median ms of a first message", m.First.MedianMS, 50)
+	if m.Orphans != nil {
+		r.AtMost(of+"the same after the leader's death", m.Orphans.MedianMS, 50)
+	}
+	alone, found := lists.Lookup(o.ColdStarts, func(other coldStart) bool { return other.Queues == o.busy })
+	if found {
+		r.AtLeast(of+"rate of the busy queues against that without others", m.Busy.Rate/alone.Busy.Rate, 0.8)
+	}
 }
 
 // checkGrowth compares the median times until 10,000 and 1,000 queues are healthy after an event.

@@ -34,7 +34,7 @@ type messageCounts struct{ stored, accepted int64 }
 
 // countMessages asks the queues' leaders for their counts.
 func countMessages(ctx context.Context, n *cluster.Cluster) (c messageCounts, err error) {
-	list, err := n.Replicas(ctx)
+	list, err := n.Admins[0].Queues(ctx, adminclient.ListOptions{})
 	for _, r := range list {
 		if r.Live != nil {
 			c.stored += int64(r.Live.In)

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math"
 	"os"
 
 	"weida/bench/internal/amqp"
@@ -22,9 +23,9 @@ const (
 	RabbitTLS  = RabbitName + TLSSuffix
 )
 
-// rabbitConfig allows a channel for each queue. It also raises the unconfirmed messages from which a channel is
+// rabbitConfig allows all channels that AMQP can number. It also raises the unconfirmed messages from which a channel is
 // throttled, as RabbitMQ's manual advises for queues with one publisher.
-var rabbitConfig = fmt.Sprintf("channel_max = %d\nquorum_queue.commands_soft_limit = %d", QueuesMax, 2*InFlight)
+var rabbitConfig = fmt.Sprintf("channel_max = %d\nquorum_queue.commands_soft_limit = %d", math.MaxUint16, 2*InFlight)
 
 // rabbitCluster is RabbitMQ as a load.Cluster.
 type rabbitCluster struct {

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"sync"
 	"time"
 
@@ -27,7 +28,11 @@ const (
 )
 
 // QueuesMax is the largest number of queues of a driver.
-const QueuesMax = 10_000
+const QueuesMax = 100_000
+
+// ProducersMax is the most queues on which weida's driver keeps a producer open. That keeps the replicas open too. With
+// more queues, each message opens a producer and closes it.
+const ProducersMax = 10_000
 
 // InFlight is the number of unanswered messages that the targets assume.
 const InFlight = 256
@@ -106,7 +111,7 @@ func (d *Weida) Open(ctx context.Context, spec load.Spec, e load.Events) (_ load
 		s.consumers = make([]*client.Consumer, d.Spec.Queues)
 		err = d.eachQueue(func(i int, c *client.Client) error { return s.consume(ctx, i, c) })
 	}
-	if err == nil {
+	if err == nil && d.Spec.Queues <= ProducersMax {
 		err = d.eachQueue(func(i int, c *client.Client) (err error) {
 			s.producers[i], err = c.Producer(ctx, cluster.QueueName(i),
 				client.ProducerOptions{Want: d.Want, Window: spec.Window})
@@ -160,6 +165,11 @@ func (s *weidaSession) Send(ctx context.Context, queue int, body []byte, done fu
 		m = client.Message{Body: bytes.NewReader(body), Length: int64(len(body))}
 	}
 	m.RoutingKey = s.routingKey
+	if d := s.driver; s.producers[queue] == nil {
+		c, one := d.Clients[queue%len(d.Clients)], slices.Values([]client.Message{m})
+		go func() { done(testbed.PublishAll(ctx, c, cluster.QueueName(queue), d.Want, one)) }()
+		return nil
+	}
 	return s.producers[queue].Send(ctx, m, func(r client.Result) {
 		if s.spec.Window > 0 {
 			s.events.Timed(r.Latency)

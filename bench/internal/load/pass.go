@@ -23,6 +23,8 @@ const (
 	timeout = time.Minute
 	// windowsMin is how many windows of messages a pass with a Window needs to have a rate.
 	windowsMin = 4
+	// warmUpMax limits the messages for which a warm-up waits.
+	warmUpMax = 20_000
 	// lateAfter is the delay from which a message of an open loop counts as late.
 	lateAfter = time.Millisecond
 )
@@ -193,7 +195,7 @@ func (p *pass) completed() int64 {
 // measure waits for the warm-up and for the measured part. The warm-up of a closed loop lasts until the queues have had
 // two messages each on average, because a queue's first message costs more than the others.
 func (p *pass) measure(ctx context.Context, mark func() error) (r Result, err error) {
-	warmUp := 2 * int64(p.queues)
+	warmUp := min(2*int64(p.queues), warmUpMax)
 	if p.pace != nil {
 		warmUp = 0
 	}

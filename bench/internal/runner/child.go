@@ -1,6 +1,7 @@
 package runner
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -38,11 +39,13 @@ var Self, _ = os.Executable()
 // its own, so that its children are killed with it. On success the caller must kill or stop the child.
 func StartChild[T any](program, dir, name string, args ...int) (*Process, T, error) {
 	words := lists.Map(args, strconv.Itoa)
-	return StartChildWith[T](program, dir, name, words)
+	return StartChildWith[T](context.Background(), program, dir, name, words)
 }
 
-// StartChildWith is StartChild with arguments that may include flags.
-func StartChildWith[T any](program, dir, name string, args []string) (_ *Process, ready T, err error) {
+// StartChildWith is StartChild with arguments that may include flags. It ends a child that is not ready when ctx ends.
+func StartChildWith[T any](
+	ctx context.Context, program, dir, name string, args []string,
+) (_ *Process, ready T, err error) {
 	p := &Process{name: name, cmd: exec.Command(program, "child", name, "--dir", dir), exited: make(chan struct{})}
 	p.cmd.Args = append(p.cmd.Args, args...)
 	p.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
@@ -59,6 +62,7 @@ func StartChildWith[T any](program, dir, name string, args []string) (_ *Process
 	}
 	p.forget = Children.Add(p.terminate)
 	p.Out = json.NewDecoder(out)
+	defer context.AfterFunc(ctx, func() { _ = p.terminate() })() // it fails only if the child has exited
 	if err := p.Out.Decode(&ready); err != nil {
 		return nil, ready, p.Abort(err)
 	}

@@ -51,11 +51,12 @@ func (b *sweepBroker) isRabbitMQ() bool {
 	return b.kind == drivers.RabbitName || b.kind == drivers.RabbitTLS
 }
 
-// runs reports whether the broker runs a workload. The default window is a property of weida's Go client. Only
-// that client runs the largest point of a named part, for which the other brokers would take too long.
+// runs reports whether the broker runs a workload. The default window is a property of weida's Go client. Of
+// weida's drivers, only that client runs the large points of a named part. Another build may not hold the largest.
 func (b *sweepBroker) runs(w Workload) bool {
-	if w.Queues == drivers.QueuesMax && w.Part != PartCustom {
-		return b.kind == drivers.Flushed || b.kind == drivers.WrittenName
+	if w.Queues > slowSetupQueues && w.Part != PartCustom && !b.isForeign() {
+		thisBuild := b.program == runner.Self && !b.release
+		return (b.kind == drivers.Flushed || b.kind == drivers.WrittenName) && (thisBuild || w.Queues < drivers.QueuesMax)
 	}
 	if b.kind == drivers.HTTPName {
 		return w.InFlight > 0 && !w.Consume

@@ -16,7 +16,11 @@
 //
 // A pass fails unless every message got the requested evidence, and the nodes' own counts of stored and settled
 // messages equal the client's. A failure ends the sweep, which still reports what it has measured. JetStream and
-// RabbitMQ get a second attempt, and the report then gives the failure.
+// RabbitMQ get a second attempt, and the report then gives the failure. They leave the sweep at the number of queues
+// that they do not create within --rival-limit, or at a failure with more than 1,000. The plot has a cross there.
+//
+// Above 10,000 queues, weida's client opens a producer for each message and closes it. The nodes close the replicas of
+// unused queues, so each message then opens three replicas and elects their leader.
 //
 //   - msgs/s, MB/s: the median of the runs.
 //   - p50, p99: from the time when a message may be sent to its acknowledgement.
@@ -24,8 +28,10 @@
 // The report explains its other columns. RSS is taken at the end of a pass. /flush includes the flushes for other
 // programs. Without volumes, requests and KiB are a third of what all programs write. weida-http has a TLS connection
 // for each message in flight, spread over all nodes. It skips the points with consumers or the default window.
-// weida-http-batch sends its bodies in Base64. Only the Go client runs 10,000 queues. Each compression is combined with
-// each durability. A node's profile begins after the warm-up, and covers the duration rounded up to whole seconds.
+// weida-http-batch sends its bodies in Base64. Of weida's clients, only that for Go runs more than 1,000 queues. Each
+// compression is combined with each durability.
+//
+// A node's profile begins after the warm-up, and covers the duration rounded up to whole seconds.
 //
 // # JetStream
 //

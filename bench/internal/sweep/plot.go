@@ -21,6 +21,7 @@ const (
 	panelHeight  = 290
 	headerHeight = 76
 	footerHeight = 30
+	noteHeight   = 18
 	axesLeft     = 52 // inside a panel
 	axesTop      = 58
 	axesWidth    = panelWidth - axesLeft - 20
@@ -33,7 +34,7 @@ text{font:12px -apple-system,"Segoe UI",Helvetica,Arial,"DejaVu Sans",sans-serif
 .title{font-size:14px;font-weight:600;fill:#1f2328}.value{font-size:11px;font-weight:600;fill:#0969da}
 .value{stroke:#fff;stroke-width:4;stroke-linejoin:round;paint-order:stroke}
 .page{fill:#fff;stroke:#d1d9e0}.grid{stroke:#e6eaef}
-polyline,.key{fill:none;stroke-width:2;stroke-linejoin:round}
+polyline,.key,.limit{fill:none;stroke-width:2;stroke-linejoin:round}
 g{stroke:currentColor;fill:currentColor}
 .b0{color:#0969da}.b1{color:#bc4c00}.b2{color:#818b98}.b3{color:#8250df}.b4{color:#1a7f37}.value.written{fill:#1a7f37}
 .value.s2{fill:#1b7c83}.b5{color:#bf3989}.b6{color:#1b7c83}.b7{color:#9a6700}.b8{color:#bc4c00}.b9{color:#8250df}
@@ -85,6 +86,7 @@ var legendNames = map[string]string{
 type panel struct {
 	points   []Point // in the order of the horizontal axis
 	byQueues bool
+	limits   []limit
 }
 
 // panels returns a panel for each part. A part with several queue counts has one for each body size.
@@ -95,7 +97,7 @@ func (s *Result) panels() (list []panel) {
 		byQueues := slices.ContainsFunc(points, func(p Point) bool { return p.Queues != points[0].Queues })
 		for i, p := range points {
 			if i == 0 || byQueues && p.Bytes != points[i-1].Bytes {
-				list = append(list, panel{byQueues: byQueues})
+				list = append(list, panel{byQueues: byQueues, limits: s.Limits})
 			}
 			last := &list[len(list)-1]
 			last.points = append(last.points, p)
@@ -146,6 +148,9 @@ func (s *Result) Plot(r *report.Report) []byte {
 	var g, legend svg
 	top := headerHeight + legend.legend(brokers, width)
 	height := top + (len(panels)+1)/2*panelHeight + footerHeight
+	if len(s.Limits) > 0 {
+		height += noteHeight
+	}
 	fmt.Fprintf(&g, `<svg xmlns="http://www.w3.org/2000/svg" width="%d" height="%d" viewBox="0 0 %[1]d %[2]d" `+
 		`role="img">`+"\n<title>Throughput with three replicas</title>\n%s", width, height, plotStyle)
 	fmt.Fprintf(&g, `<rect class="page" x=".5" y=".5" width="%d" height="%d" rx="6"/>`+"\n", width-1, height-1)
@@ -153,6 +158,10 @@ func (s *Result) Plot(r *report.Report) []byte {
 	g.Write(legend.Bytes())
 	for i, p := range panels {
 		p.draw(&g, float64(i%2*panelWidth), float64(top+i/2*panelHeight), brokers)
+	}
+	if len(s.Limits) > 0 {
+		g.text(20, float64(height-14-noteHeight), "", "start",
+			"A cross marks the number of queues at which a broker was not ready in time, or has failed.")
 	}
 	g.text(20, float64(height-14), "", "start", fmt.Sprintf(
 		"Medians of %s; bars show the range. Three nodes and the client share %s and one %s disk. Commit %s.",
@@ -269,12 +278,21 @@ func (p panel) drawValues(g *svg, a axes, i int, at Point) {
 	}
 }
 
+// drawLimit draws a cross on the axis if a broker has left the sweep at a point. Those at one point stand in a row.
+func (p panel) drawLimit(g *svg, a axes, i int, broker string) {
+	here := lists.Filter(p.limits, func(l limit) bool { return l.Queues == p.points[i].Queues })
+	if k := slices.IndexFunc(here, func(l limit) bool { return l.Broker == broker }); k >= 0 && p.byQueues {
+		fmt.Fprintf(g, `<path class="limit" d="M%.1f %.1fl7 7m0-7l-7 7"/>`, a.x(i)+float64(10*k-5*len(here))+1.5, a.y(0)-3.5)
+	}
+}
+
 func (p panel) drawCurve(g *svg, a axes, broker string, colour int) {
 	var line []string
 	fmt.Fprintf(g, `<g class="b%d">`, colour)
 	for i, at := range p.points {
 		r, ok := at.Row(broker)
 		if !ok {
+			p.drawLimit(g, a, i, broker)
 			continue
 		}
 		x, y := a.x(i), a.y(p.value(at, r.Rate.Median))

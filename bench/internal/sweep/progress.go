@@ -37,7 +37,7 @@ func (s sweepStep) guessOverhead() time.Duration {
 	if s.broker.isRabbitMQ() {
 		start = 20 * time.Second
 	}
-	return start + time.Duration(s.points[0].Queues)*perQueue
+	return min(start+time.Duration(s.points[0].Queues)*perQueue, defaultRivalLimit)
 }
 
 func newProgress(out io.Writer, steps []sweepStep, pass time.Duration) *progress {

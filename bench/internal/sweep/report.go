@@ -24,6 +24,7 @@ type Result struct {
 	Points   []Point           `json:"points"`
 	Falls    []fall            `json:"largest_falls,omitempty"`
 	Repeated []string          `json:"repeated,omitempty"` // failures of a rival, after which its passes ran again
+	Limits   []limit           `json:"limits,omitempty"`
 }
 
 // Point holds each broker's figures for one workload.
@@ -79,7 +80,9 @@ func (p Point) ratio(broker string, other Row) float64 {
 
 // summary returns the points for which the first broker has at least one pass.
 func (s *sweepRun) summary(plan []Workload, brokers []*sweepBroker) *Result {
-	result := &Result{Seconds: s.o.duration.Seconds(), Rivals: make(map[string]string), Repeated: s.repeated}
+	result := &Result{
+		Seconds: s.o.duration.Seconds(), Rivals: make(map[string]string), Repeated: s.repeated, Limits: s.limits,
+	}
 	for _, w := range plan {
 		if len(s.passes[passKey{brokers[0].name, w}]) == 0 {
 			continue
@@ -224,6 +227,9 @@ func (o *Bench) WriteText(w io.Writer) {
 	s.writeDrifts(w)
 	for _, failure := range s.Repeated {
 		fmt.Fprintf(w, "Repeated after a failure: %s\n", failure)
+	}
+	for _, l := range s.Limits {
+		fmt.Fprintf(w, "%s has not reached %s: %.500s\n", l.Broker, report.Plural(l.Queues, "queue"), l.Why)
 	}
 	if others > othersMax {
 		fmt.Fprintf(w, "Other programs and the kernel's threads used up to %.0f %% of the CPU time.\n", 100*others)

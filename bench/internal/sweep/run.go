@@ -1,6 +1,7 @@
 package sweep
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 	"time"
 
 	"weida/bench/internal/cluster"
+	"weida/bench/internal/drivers"
 	"weida/bench/internal/load"
 	"weida/bench/internal/report"
 	"weida/bench/internal/runner"
@@ -97,7 +99,18 @@ type sweepRun struct {
 	dir      string
 	passes   map[passKey][]cluster.Pass
 	repeated []string // the failures after which a step ran again
+	limits   []limit
 }
+
+// limit is the number of queues at which a rival has left the sweep.
+type limit struct {
+	Broker string `json:"broker"`
+	Queues int    `json:"queues"`
+	Why    string `json:"why"`
+}
+
+// errNotReady is the failure of a rival that has exceeded --rival-limit.
+var errNotReady = errors.New("its queues were not ready")
 
 type passKey struct {
 	broker string
@@ -108,14 +121,7 @@ func (s *sweepRun) run(steps []sweepStep, out io.Writer) error {
 	p := newProgress(out, steps, s.o.warm+s.o.duration)
 	defer p.clear()
 	for _, step := range steps {
-		attempt := func(dir string, count func() runner.DeviceCounts) error { return s.runStep(dir, count, step, p) }
-		err := s.o.volume.With(s.dir, attempt)
-		if err != nil && step.broker.isForeign() {
-			// A failure of the rival says nothing about weida, and would cost the rest of a long run.
-			s.repeated = append(s.repeated, fmt.Sprintf("%s, %v: %v", step.broker.name, step.points[0], err))
-			err = s.o.volume.With(s.dir, attempt)
-		}
-		if err != nil {
+		if err := s.attempt(step, p); err != nil {
 			return fmt.Errorf("%s, %v: %w", step.broker.name, step.points[0], err)
 		}
 		p.finishStep()
@@ -123,10 +129,45 @@ func (s *sweepRun) run(steps []sweepStep, out io.Writer) error {
 	return nil
 }
 
+// attempt runs a step. A failure of a rival says nothing about weida, and would cost the rest of a long run. A rival
+// therefore gets a second attempt. With many queues it leaves the sweep instead.
+func (s *sweepRun) attempt(step sweepStep, p *progress) error {
+	b, queues := step.broker, step.points[0].Queues
+	if slices.ContainsFunc(s.limits, func(l limit) bool { return l.Broker == b.name && l.Queues <= queues }) {
+		return nil
+	}
+	once := func(dir string, count func() runner.DeviceCounts) error { return s.runStep(dir, count, step, p) }
+	switch err := s.o.volume.With(s.dir, once); {
+	case err == nil || !b.isForeign():
+		return err
+	case errors.Is(err, errNotReady) || queues > slowSetupQueues:
+		s.limits = append(s.limits, limit{b.name, queues, err.Error()})
+		return nil
+	default:
+		s.repeated = append(s.repeated, fmt.Sprintf("%s, %v: %v", b.name, step.points[0], err))
+		return s.o.volume.With(s.dir, once)
+	}
+}
+
+// start starts the driver of a step.
+func (s *sweepRun) start(dir string, step sweepStep) (*runner.Process, load.Ready, error) {
+	ctx, b := context.Background(), step.broker
+	if b.isForeign() {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, s.o.rivalLimit)
+		defer cancel()
+	}
+	args := append([]string{strconv.Itoa(step.points[0].Queues)}, b.flags...)
+	driver, ready, err := runner.StartChildWith[load.Ready](ctx, b.program, dir, b.kind, args)
+	if err != nil && ctx.Err() != nil {
+		err = fmt.Errorf("%w within %v", errNotReady, s.o.rivalLimit)
+	}
+	return driver, ready, err
+}
+
 func (s *sweepRun) runStep(dir string, count func() runner.DeviceCounts, step sweepStep, p *progress) error {
 	p.show(step.points[0])
-	args := append([]string{strconv.Itoa(step.points[0].Queues)}, step.broker.flags...)
-	driver, ready, err := runner.StartChildWith[load.Ready](step.broker.program, dir, step.broker.kind, args)
+	driver, ready, err := s.start(dir, step)
 	if err != nil {
 		return err
 	}
@@ -158,7 +199,7 @@ func (s *sweepRun) runStep(dir string, count func() runner.DeviceCounts, step sw
 const warmUpQueues = 80
 
 func (s *sweepRun) spec(step sweepStep, w Workload) load.Spec {
-	warm := s.o.warm + s.o.warm*time.Duration(w.Queues)/warmUpQueues
+	warm := s.o.warm + s.o.warm*time.Duration(min(w.Queues, drivers.ProducersMax))/warmUpQueues
 	spec := load.Spec{
 		Bytes: w.Bytes, JSON: w.JSON, InFlight: w.InFlight, Consume: w.Consume, Warm: warm, Duration: s.o.duration,
 	}

@@ -31,6 +31,7 @@ type Bench struct {
 
 	runs           int
 	warm, duration time.Duration
+	rivalLimit     time.Duration
 	profile        string
 
 	from, save, plot string // paths
@@ -42,6 +43,8 @@ type Bench struct {
 	report.RightAligned
 	Sweep *Result `json:"sweep,omitempty"`
 }
+
+const defaultRivalLimit = 10 * time.Minute
 
 // run measures or reads a report, and prints it.
 func (o *Bench) run(c *cobra.Command, r *runner.Run) (err error) {
@@ -71,8 +74,8 @@ The brokers take turns, and only one runs at a time.
 
 The default plan has four parts, with incompressible bodies:
 
-  queues    1, 16, 128, 1000 and (weida alone) 10000 queues; 256 B; 256 messages in flight over all queues
-  consume   the same, and each queue has a consumer that settles
+  queues    1, 16, 128, 1000, 5000, 10000 and 100000 queues; 256 B; 256 messages in flight over all queues
+  consume   the same up to 10000 queues, and each queue has a consumer that settles
   sizes     one queue; 16 KiB, 70 KB and 1 MiB; 32 in flight
   window    one queue; 1 KB to 1 MiB; the producer's default window (other brokers skip such points)
 
@@ -101,6 +104,8 @@ describe other points instead.`
 		"compressions of weida's queues: some of none, s2 (as weida-s2) and zstd (as weida-zstd)")
 	f.StringSliceVar(&o.choice.rivals, "rival", nil, "brokers to run in turns with weida: "+
 		strings.Join(foreignRivals, ", ")+", nats for the first two, or the path of another build of weida or bench")
+	f.Period(&o.rivalLimit, "rival-limit", defaultRivalLimit,
+		"time in which JetStream or RabbitMQ must have its queues; otherwise it skips that many queues and more")
 	f.BoolVar(&o.choice.http, "http", false,
 		"also publish over HTTP with TLS, one message a request, as "+drivers.HTTPName)
 	f.BoolVar(&o.choice.redo, "redo", false, "also run weida with the setting redo, as "+drivers.RedoName)
@@ -113,7 +118,7 @@ describe other points instead.`
 	f.Number(&o.runs, "runs", 3, 1, "passes per point and broker; the report gives their medians")
 	f.Period(&o.duration, "duration", 2*time.Second, "measured time of a pass")
 	f.Delay(&o.warm, "warm-up", 500*time.Millisecond,
-		"load before the measured time; every 80 queues add as much again")
+		"load before the measured time; up to 10000, every 80 queues add as much again")
 	f.Profiles(&o.profile, "write CPU profiles of weida's nodes and client in the last run to `DIR`")
 	f.StringVar(&o.plot, "plot", "", "also draw the report as SVG in `FILE`")
 	f.StringVar(&o.save, "save", "", "also write the report as JSON to `FILE`")
@@ -179,7 +184,7 @@ func (o *Bench) Measure(ctx context.Context, r *runner.Run) error {
 // measuringFlags are the flags that describe a measurement.
 var measuringFlags = strings.Fields(
 	"plan queues sizes bodies in-flight consume durability compression rival http http-batch amqp redo runs " +
-		"duration warm-up profile volume-requests volume-mib volume-latency volume-fs volume-mount")
+		"rival-limit duration warm-up profile volume-requests volume-mib volume-latency volume-fs volume-mount")
 
 // checkWritable returns an error if the report could not be written to path, so that no measurement is lost.
 func checkWritable(path string) error {

@@ -4,6 +4,9 @@ import (
 	"encoding/xml"
 	"errors"
 	"fmt"
+	"io"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -13,6 +16,7 @@ import (
 	"weida/bench/internal/drivers"
 	"weida/bench/internal/load"
 	"weida/bench/internal/report"
+	"weida/bench/internal/runner"
 )
 
 var flushed, none = []string{"flushed"}, []string{"none"}
@@ -97,14 +101,40 @@ func TestScheduleStartsRabbitMQOnce(t *testing.T) {
 	}
 }
 
-func TestOnlyWeidaRunsTheLargestNamedPoint(t *testing.T) {
+func TestWhoRunsTheLargestPoint(t *testing.T) {
 	brokers := []*sweepBroker{
-		{kind: drivers.Flushed}, {kind: drivers.AMQPName}, {kind: natsAlways + drivers.TLSSuffix}, {kind: drivers.RabbitTLS},
+		{kind: drivers.Flushed, program: runner.Self}, {kind: drivers.Flushed, program: runner.Self, release: true},
+		{kind: drivers.AMQPName}, {kind: natsAlways + drivers.TLSSuffix}, {kind: drivers.RabbitTLS},
 	}
-	for part, want := range map[string]int{partQueues: 1, PartCustom: len(brokers)} {
+	for part, want := range map[string]int{partQueues: 3, PartCustom: len(brokers)} {
 		if steps := schedule([]Workload{{part, drivers.QueuesMax, 256, 8, false, false}}, brokers, 1); len(steps) != want {
 			t.Errorf("%s: %d brokers run, want %d", part, len(steps), want)
 		}
+	}
+}
+
+// The rival's driver never becomes ready.
+func TestSlowRivalLeavesTheSweep(t *testing.T) {
+	rival := &sweepBroker{name: natsAlways, kind: natsAlways, program: filepath.Join(t.TempDir(), "driver")}
+	if err := os.WriteFile(rival.program, []byte("#!/bin/sh\nexec sleep 600\n"), 0o755); err != nil {
+		t.Fatal(err)
+	}
+	s := &sweepRun{o: Bench{rivalLimit: time.Millisecond}, dir: t.TempDir(), passes: make(map[passKey][]cluster.Pass)}
+	plan := namedPoints()[3:7]
+	if err := s.run(schedule(plan[1:], []*sweepBroker{rival}, 1), io.Discard); err != nil {
+		t.Fatal(err)
+	}
+	if want := []limit{{natsAlways, 5000, "its queues were not ready within 1ms"}}; !slices.Equal(s.limits, want) {
+		t.Errorf("the limits are %v", s.limits)
+	}
+	pass := []cluster.Pass{{Result: load.Result{Messages: 1, Took: time.Second}}}
+	s.passes[passKey{natsAlways, plan[0]}] = pass
+	for _, w := range plan {
+		s.passes[passKey{drivers.WeidaName, w}] = pass
+	}
+	image := string(s.summary(plan, []*sweepBroker{{name: drivers.WeidaName}, rival}).Plot(new(report.Report)))
+	if strings.Count(image, `<path class="limit"`) != 1 || !strings.Contains(image, "A cross marks") {
+		t.Errorf("the plot does not show the limit:\n%s", image)
 	}
 }
 
@@ -149,7 +179,7 @@ func TestSweepTargets(t *testing.T) {
 		"1000 queues, 256 B, times nats-always: 2.00",
 		"MB/s at the default window, times that of the next smaller size: 0.50",
 	}
-	if len(r.Gates) != 4+2+4+1+3+1 || !slices.Equal(missed, want) {
+	if len(r.Gates) != 4+5+6+1+3+1 || !slices.Equal(missed, want) {
 		t.Errorf("%d targets, of which these are missed:\n%s", len(r.Gates), strings.Join(missed, "\n"))
 	}
 	if f := result.Falls; len(f) != 1 || f[0].From != 64<<10 || f[0].To != 70_000 {
@@ -167,7 +197,7 @@ func TestPlot(t *testing.T) {
 	if err := xml.Unmarshal(result.Plot(r), &image); err != nil {
 		t.Fatal(err)
 	}
-	if want := 3*(4+4+3) + 2 + 8; len(image.Marks) != want {
+	if want := 3*(7+6+3) + 8; len(image.Marks) != want {
 		t.Errorf("%d marks, want %d", len(image.Marks), want)
 	}
 }
