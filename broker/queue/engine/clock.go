@@ -337,8 +337,7 @@ func (c *queueClock) addMissedLocked() {
 	awaits := c.awaits()
 	wall, compared := c.earliest()
 	c.compared.Store(compared)
-	appliedAt := wall.Add(c.missed.appliedAt.Sub(c.source.Now()))
-	age := min(uint64(max(appliedAt.UnixMilli()-c.last.wall, 0)), c.missed.ageMax)
+	age := c.missedAgeLocked(wall)
 	if awaits {
 		age = 0
 	}
@@ -346,6 +345,12 @@ func (c *queueClock) addMissedLocked() {
 	if c.assumed = 0; age > 0 {
 		c.assumed = c.now.time
 	}
+}
+
+// missedAgeLocked returns how old the missed Tick was when it was applied. wall is the time of day now.
+func (c *queueClock) missedAgeLocked(wall time.Time) uint64 {
+	appliedAt := wall.Add(c.missed.appliedAt.Sub(c.source.Now()))
+	return min(uint64(max(appliedAt.UnixMilli()-c.last.wall, 0)), c.missed.ageMax)
 }
 
 // catchUpLocked fixes the age of a leader's missed Tick, unless the node still awaits its peers' clocks.

@@ -35,9 +35,23 @@ func (q *Queue) Idleness() (i Idleness) {
 	l := q.leftovers(0)
 	i.Idle = !l.attached && len(l.unsubscribe) == 0 && !q.MoveDue() && q.Stats().Consumers == 0
 	if i.Timed {
-		i.Until = Duration(deadline - min(deadline, q.Time()))
+		i.Until = Duration(deadline - min(deadline, q.clock.timeAsLeader()))
 	}
 	return i
+}
+
+// timeAsLeader returns the highest queue time that the replica could have if it led now. A follower that has applied
+// its last Tick before the node compared its clock adds the age of that Tick only when it leads.
+func (c *queueClock) timeAsLeader() uint64 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	now := c.source.Now()
+	t := c.readLocked(now)
+	if c.missed == (missedTick{}) {
+		return t
+	}
+	wall, _ := c.earliest()
+	return max(t, reading{c.last.time + c.missedAgeLocked(wall), c.missed.appliedAt}.advanced(now))
 }
 
 // usage records the requests that have found a queue, so that it is not closed under one.

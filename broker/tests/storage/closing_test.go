@@ -264,3 +264,64 @@ func TestClosingRacesWithPublishers(t *testing.T) {
 		publishers.Wait()
 	})
 }
+
+func TestClosedQueueDoesNotAgeItsDelayedMessagesAsReady(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		c := newClosingCluster(t)
+		c.MakeQueue("delayed", c.spec())
+		c.store("delayed", client.Message{Delay: time.Hour})
+		c.wantClosed("delayed", "other", "q")
+		if l := c.Live("delayed"); l.OldestAgeSeconds < 10 || l.OldestReadyAgeSeconds != 0 {
+			t.Errorf("the oldest message is %v s old, and the oldest ready one %v s", l.OldestAgeSeconds,
+				l.OldestReadyAgeSeconds)
+		}
+	})
+}
+
+// The follower opens before its node can compare its clock, so its queue time lacks the downtime.
+func TestFollowerThatMissedTimeKnowsItsDeadline(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		c := newClosingCluster(t)
+		c.MakeQueue("delayed", c.spec())
+		due := time.Now().Add(4 * time.Minute)
+		c.store("delayed", client.Message{Delay: time.Until(due)})
+		c.stopAll() // no summary is recorded yet
+		time.Sleep(2 * time.Minute)
+		var alone sync.WaitGroup
+		alone.Go(func() { c.Start(2) })
+		time.Sleep(10 * time.Second)
+		c.Start(1)
+		c.Start(0)
+		alone.Wait()
+		c.awaitHealthy()
+		c.wantClosed("delayed", "other", "q")
+		for i, n := range c.Nodes {
+			s := rig.PartsOf(n).Cluster.Dormant(c.Queue("delayed").Metadata.UID)
+			if off := time.UnixMilli(s.Due).Sub(due); off.Abs() > time.Second {
+				t.Errorf("the deadline on node %d is wrong by %v", i+1, off)
+			}
+		}
+	})
+}
+
+func TestReturningLeaderGivesPollersNoOldCount(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		c := newClosingCluster(t)
+		c.wantClosed("other", "q")
+		c.Stop(0)
+		c.store("q", client.Message{})
+		time.Sleep(15 * time.Second) // the leader reports the absence first
+		c.wantClosed("other", "q")
+		c.Start(0)
+		uid := c.Queue("q").Metadata.UID
+		for range 20 {
+			if counts, err := rig.ViewOf(c.Nodes[0]).QueueCounts(c.Ctx, uid); err == nil && counts.Ready != 2 {
+				t.Fatalf("the node that has returned counts %d of 2 messages", counts.Ready)
+			}
+			time.Sleep(20 * time.Millisecond)
+		}
+	})
+}
