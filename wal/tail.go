@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"path/filepath"
+	"slices"
 
 	"weida/fsync"
 	"weida/segment"
@@ -14,7 +15,8 @@ import (
 
 // A tail names the end of a log. With it, a later process can tell from three small reads that the log has got no
 // further record, and so need not open it. It consists of a segment number, a position and the digest of the trailer
-// before that position. The trailer's chain value covers all earlier records.
+// before that position. The trailer's chain value covers all earlier records. An empty segment has no trailer, so the
+// digest then includes the chain value of the sealed segment before it.
 
 const (
 	tailLen    = 16 + len(segment.Digest{})
@@ -64,36 +66,60 @@ func (ss *segmentSet) endAt(last segment.Index) (end segment.Position, ok bool) 
 			return end, false
 		}
 	}
-	s := ss.list[len(ss.list)-1]
-	return segment.Position{Segment: s.file.Segment, Pos: s.end}, s.end > segment.FirstBatch || len(ss.list) == 1
+	i := len(ss.list) - 1
+	for i > 0 && ss.list[i].end == segment.FirstBatch && ss.list[i-1].state != format.Sealed {
+		i-- // the segment is only prepared
+	}
+	s := ss.list[i]
+	return segment.Position{Segment: s.file.Segment, Pos: s.end}, true
 }
 
 // readTail returns the tail at a position, or nil if the files show anything but an intact log that ends there.
 func (s *Store) readTail(g segment.GroupID, end segment.Position) []byte {
 	dir := s.groupDir(g)
 	m, damaged, err := format.LoadCachedManifest(s.fs, dir, g)
-	if err != nil || damaged || len(m.Segments) == 0 || m.Segments[len(m.Segments)-1].Number != end.Segment {
+	if err != nil || damaged {
 		return nil
 	}
 	if hard, err := format.LoadCachedHardState(s.fs, dir, g); err != nil || hard.State().Unflushed {
 		return nil
 	}
-	f, err := s.fs.Open(filepath.Join(dir, format.SegmentName(end.Segment)), fsync.ReadOnly)
+	i := slices.IndexFunc(m.Segments, func(info format.SegmentInfo) bool { return info.Number == end.Segment })
+	if i < 0 {
+		return nil
+	}
+	covered := s.readLastTrailer(g, &m.Segments[i], end.Pos)
+	hasRecords := func(info format.SegmentInfo) bool { return s.readLastTrailer(g, &info, segment.FirstBatch) == nil }
+	if covered == nil || slices.ContainsFunc(m.Segments[i+1:], hasRecords) {
+		return nil
+	}
+	if i > 0 && end.Pos == segment.FirstBatch {
+		before := m.Segments[i-1]
+		if before.State != format.Sealed {
+			return nil
+		}
+		covered = binary.LittleEndian.AppendUint64(covered, uint64(before.Chain))
+	}
+	digest := segment.DigestOf(covered)
+	tail := binary.LittleEndian.AppendUint64(nil, uint64(end.Segment))
+	return append(binary.LittleEndian.AppendUint64(tail, uint64(end.Pos)), digest[:]...)
+}
+
+// readLastTrailer returns the bytes before a position of a segment, or nil if a record follows them.
+func (s *Store) readLastTrailer(g segment.GroupID, info *format.SegmentInfo, pos int64) []byte {
+	f, err := s.fs.Open(filepath.Join(s.groupDir(g), format.SegmentName(info.Number)), fsync.ReadOnly)
 	if err != nil {
 		return nil
 	}
 	window := make([]byte, tailWindow)
-	_, err = f.ReadAt(window, end.Pos-trailerLen)
+	_, err = f.ReadAt(window, pos-trailerLen)
 	if f.Close() != nil || (err != nil && !errors.Is(err, io.EOF)) || format.AllZero(window[:trailerLen]) {
 		return nil
 	}
-	file := segment.File{Group: g, Segment: end.Segment, Salt: m.Segments[len(m.Segments)-1].Salt}
-	if !hasNoRecords(window[trailerLen:], file, end.Pos) {
+	if !hasNoRecords(window[trailerLen:], segment.File{Group: g, Segment: info.Number, Salt: info.Salt}, pos) {
 		return nil
 	}
-	digest := segment.DigestOf(window[:trailerLen])
-	tail := binary.LittleEndian.AppendUint64(nil, uint64(end.Segment))
-	return append(binary.LittleEndian.AppendUint64(tail, uint64(end.Pos)), digest[:]...)
+	return window[:trailerLen]
 }
 
 // hasNoRecords reports whether the bytes from a position of a segment are batches without records, and then zeros.

@@ -62,3 +62,32 @@ func TestTailHoldsUntilTheLogChanges(t *testing.T) {
 		}
 	}
 }
+
+// A log prepares its next segment early. An emptied queue also rolls early, and may then get no further entry.
+func TestLogThatEndsWithAnEmptySegmentHasATail(t *testing.T) {
+	for name, prepare := range map[string]func(*process){
+		"prepared": func(p *process) { p.log.appender.retryRoll() },
+		"active":   func(p *process) { p.log.Roll() },
+	} {
+		p := openNoted(t, memfs.New())
+		prepare(p)
+		must(t, p.jobs())
+		must(t, p.flush())
+		must(t, p.jobs())
+		if list := p.log.segs.list; len(list) != 2 || (list[0].state == format.Sealed) != (name == "active") {
+			t.Fatalf("%s: the log has %d segments, and the first is %v", name, len(list), list[0].state)
+		}
+		tail := p.store.Tail(testGroup, 3)
+		if !p.store.HasTail(testGroup, tail) {
+			t.Fatalf("%s: the log has no tail", name)
+		}
+		if name == "prepared" {
+			p.log.Roll()
+		}
+		must(t, p.append(&Append{Entries: []segment.Entry{{Term: 1, Index: 4}}}))
+		must(t, p.flush())
+		if p.store.HasTail(testGroup, tail) {
+			t.Errorf("%s: the tail holds after an entry in the next segment", name)
+		}
+	}
+}
