@@ -184,7 +184,7 @@ func (o *Node) summarize(q *engine.Queue) *dormant.Summary {
 		s.Cluster = dormant.ClusterDigest(state)
 	})
 	if !settled || isTroubled(&raft) || o.c.Host.DiskOf(raftstore.NodeID(o.number()))&raftstore.DiskNoSpace != 0 ||
-		!dormant.AtRest(&raft, &k, o.reachesOrIs) || !isReplaceable(q, &k) ||
+		!dormant.AtRest(&raft, &k, o.reachesOrIs) || !dormant.Replaceable(q, &k) ||
 		raft.Store.LogBytes+raft.Store.PayloadBytes+raft.Store.LargeBytes > dormantBytesMax {
 		return nil
 	}
@@ -211,9 +211,3 @@ func (o *Node) summarize(q *engine.Queue) *dormant.Summary {
 }
 
 func (o *Node) reachesOrIs(node uint64) bool { return node == o.number() || o.reaches(node) }
-
-// isReplaceable reports whether a replica may fail to open without a loss. An open replica survives a damaged entry,
-// but a closed one does not open.
-func isReplaceable(q *engine.Queue, k *control.Queue) bool {
-	return len(k.Status.Placement) >= 3 || q.Counts().Present() == 0
-}

@@ -42,6 +42,9 @@ type options struct {
 
 	handOver bool // a work run with an ownerless queue on a hashing exchange (handoverrun.go)
 
+	closing bool // a work run whose queues are used now and then, and close in between (closingrun.go)
+	lagging bool // a closing run in which a node pauses whenever a producer comes
+
 	rollbacks bool // disks are put back to earlier states (rollbackrun.go)
 
 	keys bool // messages have idempotency keys (keysrun.go)
@@ -98,6 +101,7 @@ type cluster struct {
 	afterCopy func(leader *node) // a fault that waits for the next confirmation of a copy; may be nil
 
 	calm        bool // the faults have ended: producers finish, and consumers accept everything
+	closesIdle  bool // nodes close the replicas of unused queues
 	keepLeaders bool // reconcilers do not move leadership, so that a scenario can rely on its leader
 
 	afterAnswer         func() // a fault that waits for the next written evidence; may be nil

@@ -59,9 +59,11 @@ func (c *conn) toClient(fn func()) {
 
 // serving returns the node's replica of a queue and its leader term, if it serves the queue. Otherwise term is nil.
 func (c *conn) serving(g *group) (r *replica, term *engine.LeaderTerm) {
+	c.n.closer.ask(uint64(g.id), openedByClient)
 	if r = c.n.replicas[g.id]; r == nil || !r.queue.Ready() || c.n.stopping {
 		return r, nil
 	}
+	r.queue.MarkUsed()
 	l := r.queue.Leadership()
 	if l.Leader.Node == 0 {
 		c.n.host.Expedite(g.id)

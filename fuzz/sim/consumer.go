@@ -25,6 +25,7 @@ type consumer struct {
 	handle       func(*assignment) // starts a handler
 
 	awayUntil  micros // it reaches no node before that
+	leavesAt   micros // the program ends then; 0 for never
 	token      uint64
 	stopping   bool            // it takes no more deliveries, and ends when its handlers have finished
 	stream     *consumerStream // nil between streams
@@ -69,6 +70,10 @@ func (c *consumer) String() string {
 
 // run takes the consumer's next step and schedules the one after it.
 func (c *consumer) run() {
+	if c.leavesAt != 0 && c.now >= c.leavesAt {
+		c.restart(pick(c.loop, []hangUp{streamClosed, streamReset}))
+		return
+	}
 	switch s := c.stream; {
 	case s == nil:
 	case s.broken() || !c.steady && s.givenUp(!c.opened || c.stopping || len(c.pending) > 0):

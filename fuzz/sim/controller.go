@@ -66,15 +66,16 @@ func (c *controller) wanted(uid uint64) bool {
 		delete(c.unopened, uid)
 		c.wakeQueue(uid)
 	}
-	return unopened
+	return c.n.closer.ask(uid, openedByPeer) || unopened
 }
 
 // postponed is control.Options.Postponed.
 func (c *controller) postponed(uid uint64, wanted bool) bool {
 	if wanted {
 		delete(c.unopened, uid)
+		c.n.closer.ask(uid, openedByRecord)
 	}
-	return c.unopened[uid]
+	return c.unopened[uid] || c.n.closer.dormant(uid) != nil
 }
 
 // catchUp applies the first end entries of the control log.
@@ -141,6 +142,7 @@ func (c *controller) Ensure(k control.Queue) (bool, error) {
 	if r == nil || r.queue.Owned() != row.Owner || r.queue.Replica() != row.Replica {
 		c.n.closeReplica(r)
 		r = newReplica(c.n, k, row)
+		c.n.closer.reopen(r)
 		if err := r.open(k, row); err != nil {
 			if errors.Is(err, fsync.ErrPoisoned) {
 				c.n.check.flushFailed(c.n, r.id)
@@ -314,6 +316,7 @@ func (c *controller) setAside(id raftstore.GroupID, row control.Replica) error {
 // forgetLog notes that a node has no log of a group any more.
 func (n *node) forgetLog(id raftstore.GroupID) {
 	delete(n.logs, id)
+	delete(n.closer.closed, uint64(id))
 	n.check.recovered(n, id)
 	delete(n.check.ledger(id).voters, n.id)
 }

@@ -245,6 +245,27 @@ var redoCases = []rule{
 	string(raftstore.RecoveredFromLeader), eventOfOwner,
 }
 
+// The cases of closing runs.
+const (
+	leaderClosed       rule = "leader closed"
+	followerClosed     rule = "follower closed"
+	ownerClosed        rule = "owner closed"
+	closedWithDeadline rule = "replica closed before a deadline"
+	closedWithNodeDown rule = "replica closed while a member is down"
+	closedAtStart      rule = "replica stays closed at a start"
+	openedByClient     rule = "replica opened by a client"
+	openedByPeer       rule = "replica opened by a message of Raft"
+	openedByDeadline   rule = "replica opened by a deadline"
+	openedByRecord     rule = "replica opened by a changed record"
+	openedByComparison rule = "replica opened by a comparison"
+)
+
+// closingCases must all happen in the closing runs.
+var closingCases = []rule{
+	leaderClosed, followerClosed, ownerClosed, closedWithDeadline, closedWithNodeDown, closedAtStart, openedByClient,
+	openedByPeer, openedByDeadline, openedByRecord, openedByComparison,
+}
+
 // The cases of exchange runs.
 const (
 	severalCopies           rule = "message in several queues"

@@ -14,6 +14,7 @@
 //	go run ./fuzz/sim --runs growth         run only a cluster that grows from one node, on disks of different sizes
 //	go run ./fuzz/sim --runs history        run only queues with history, a stream and their readers
 //	go run ./fuzz/sim --runs redo           run only nodes with a redo file
+//	go run ./fuzz/sim --runs closing        run only queues whose replicas close while they are unused
 //	go run ./fuzz/sim --mutations all       disable each safety rule in turn and report which check notices
 //
 // # What is real
@@ -53,7 +54,7 @@
 //
 // # Work runs
 //
-// Each seed has fifteen runs. In the plain one no queue has a delivery policy. The work run (workrun.go) has the same
+// Each seed has sixteen runs. In the plain one no queue has a delivery policy. The work run (workrun.go) has the same
 // faults and adds these:
 //
 //   - Messages have headers, priorities, delays and times to live. Consumers release with a delay, extend, reject and
@@ -157,6 +158,14 @@
 // The redo run (redorun.go) is a plain, a work or a written run whose nodes draw a small redo file, or none, at each
 // start. A bit flips in the ring of a node that is down, which must cost nothing. After a power cut, the ring of one
 // node is removed, zeroed or shortened. A replicated queue must then lose nothing, and an owner must report its loss.
+//
+// # Closing runs
+//
+// In the closing run (closingrun.go), clients visit the queues now and then for 150 s, and leave messages with delays
+// and times to live of up to 100 s. The faults of the plain run come less often, and a node may be down for 40 s. Nodes
+// close replicas by the rules and the times of package dormant. The rest of closer.go follows the comparison of
+// summaries in broker/operations, and must repeat a change to its rules. It announces no opening, and wall clocks are
+// right. After the faults, all replicas must close with the whole log.
 //
 // # Checks
 //

@@ -32,7 +32,7 @@ func command(args []string, out io.Writer) error {
 		"queues that acknowledge before they flush), maintenance (planned events), keys (idempotency keys), "+
 		"exchanges (routed messages), cycles (retry loops), fanout (dead letters for several queues), "+
 		"due (a delayed exchange), rollback (disks that are put back), redo (nodes with a redo file), "+
-		"handover (an ownerless queue on a hashing exchange), "+
+		"handover (an ownerless queue on a hashing exchange), closing (replicas of unused queues close), "+
 		"growth (joins, repairs and drains on disks of different sizes), both (plain and work) or all")
 	written := f.Bool("written", false, "the same as --runs written")
 	if err := f.Parse(args); err != nil {
@@ -45,7 +45,7 @@ func command(args []string, out io.Writer) error {
 	}
 	if len(kindsOf(*runs)) == 0 {
 		return fmt.Errorf("--runs is %q, and must be plain, work, written, maintenance, keys, exchanges, cycles, fanout, "+
-			"due, rollback, growth, redo, both or all", *runs)
+			"due, rollback, growth, redo, closing, both or all", *runs)
 	}
 	named := false
 	f.Visit(func(x *flag.Flag) { named = named || x.Name == "seeds" })

@@ -133,6 +133,9 @@ func (m *movePort) Open(_ context.Context, to mover.Target) (mover.Stream, *wire
 		if s.Close(); s.why != nil {
 			return nil, s.why
 		}
+		if n.o.closing { // a real node keeps the request until its replica is open and has elected
+			m.within(100*millisecond, func() bool { return n.leader(g) != nil })
+		}
 		if at = s.redirect; at == 0 {
 			at = n.anyNode()
 		}

@@ -10,6 +10,7 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/queue"
+	"weida/broker/queue/engine"
 	"weida/broker/wire"
 	"weida/internal/redo"
 	"weida/raftstore"
@@ -144,6 +145,10 @@ var mutationList = []mutation{
 	bugOf(writtenOptions, "alwaysWritten", "", "an entry with flushed evidence is acknowledged after its write"),
 	bugOf(writtenOptions, "noWatermarks", "P4", "a kill counts as a power cut"),
 	bugOf(rollbackOptions, "noComparison", "R3", "replicas compare neither the IDs of their terms nor their states"),
+	bugOf(closingOptions, "closeWithConsumer", "D1", "a queue closes although it has a consumer"),
+	bugOf(closingOptions, "closeWithDeadline", "D2", "a replica closes without regard to its queue's deadline"),
+	bugOf(closingOptions, "closeWithDead", "D2", "a queue closes although a dead letter waits"),
+	bugOf(laggingOptions, "closeWithLag", "D3", "a leader closes although a member is behind"),
 	needsLoss(bug("hideLoss", "a queue does not record a data-loss event")),
 	needsLoss(bug("lateLoss", "a data-loss event begins one offset too late")),
 	needsLoss(replicaRule("recovery", "a replica takes part at once after a power cut", "")),
@@ -360,4 +365,28 @@ func (r *replica) distort(e queue.Effect, b []byte) queue.Effect {
 		e.Offset = r.queue.Counts().In
 	}
 	return e
+}
+
+// idleness returns what a queue reports to its closer.
+func (m bugName) idleness(q *engine.Queue) engine.Idleness {
+	i := q.Idleness()
+	switch n := q.Counts(); {
+	case m == "closeWithDeadline":
+		i.Timed = false
+	case m == "closeWithDead" && n.Dead > 0 && q.Consumers() == 0,
+		m == "closeWithConsumer" && q.Consumers() > 0 && n.Present() == 0:
+		i.Idle = true
+	}
+	return i
+}
+
+// rest returns the status by which a closer judges whether a group is at rest.
+func (m bugName) rest(s raftstore.Status) *raftstore.Status {
+	if m == "closeWithLag" && s.Role == raftstore.LeaderRole {
+		r := *s.Replication
+		r.Quiesced = true
+		r.Progress = nil
+		s.Replication = &r
+	}
+	return &s
 }

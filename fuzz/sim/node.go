@@ -8,6 +8,7 @@ import (
 	"syscall"
 
 	"weida/broker/cluster/clocks"
+	"weida/broker/cluster/dormant"
 	"weida/fsync"
 	"weida/fsync/faultfs"
 	"weida/fsync/memfs"
@@ -31,15 +32,16 @@ type node struct {
 	*cluster
 	id             raftstore.NodeID
 	disk           *memfs.FS
-	diskBytes      int64                      // the size of the disk; 0 is unlimited
-	logs           map[raftstore.GroupID]bool // that may be on the disk
-	controlApplied int                        // entries of the control log that the node has stored
-	images         images                     // the oracle's copies of the disk
-	flushFails     bool                       // a flush has failed, or is going to
-	speed          float64                    // of its ticks
-	wallError      micros                     // of its wall clock
-	ringBytes      int64                      // of the redo file at its last start
-	flushTakes     micros                     // on average
+	diskBytes      int64                       // the size of the disk; 0 is unlimited
+	logs           map[raftstore.GroupID]bool  // that may be on the disk
+	summaries      map[uint64]*dormant.Summary // the last one of each queue, as in the node's file
+	controlApplied int                         // entries of the control log that the node has stored
+	images         images                      // the oracle's copies of the disk
+	flushFails     bool                        // a flush has failed, or is going to
+	speed          float64                     // of its ticks
+	wallError      micros                      // of its wall clock
+	ringBytes      int64                       // of the redo file at its last start
+	flushTakes     micros                      // on average
 	up             bool
 	incarnation    uint64 // rises at every start and end of the process
 
@@ -50,6 +52,7 @@ type node struct {
 	store             *wal.Store
 	host              *raftstore.Host
 	controller        *controller
+	closer            *closer
 	replicas          map[raftstore.GroupID]*replica
 	closing           []*replica                  // stopped, with streams that have not ended yet
 	peers             map[raftstore.NodeID]bool   // that the node believes to be connected
@@ -66,6 +69,7 @@ func newNode(c *cluster, id raftstore.NodeID) *node {
 	n := &node{
 		cluster: c, id: id, disk: memfs.New(), logs: map[raftstore.GroupID]bool{}, speed: 1, flushTakes: quickFlush,
 	}
+	n.summaries = map[uint64]*dormant.Summary{}
 	n.images.ended = map[uint64]*image{}
 	return n
 }
@@ -115,6 +119,7 @@ func (n *node) boot() {
 		return
 	}
 	n.controller = newController(n)
+	n.closer = newCloser(n)
 	n.host = raftstore.NewHost(raftstore.HostOptions{
 		Store: n.store, Shards: 1 + int(n.seed%2), ParkTicks: 5, SnapshotBytes: n.o.snapshotBytes,
 		Node: n.id, Transport: n, TransferBytes: n.o.transferBytes, RoomBytes: 1 << 20,
@@ -125,7 +130,9 @@ func (n *node) boot() {
 	})
 	n.up = true
 	n.note("%v is up in incarnation %d", n, n.incarnation)
-	if n.seed%3 == 2 && n.controlApplied > 0 {
+	if n.o.closing {
+		n.closer.start()
+	} else if n.seed%3 == 2 && n.controlApplied > 0 {
 		n.controller.openSlowly()
 	}
 	n.net.nodeUp(n)

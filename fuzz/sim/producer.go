@@ -31,6 +31,7 @@ type producer struct {
 	open     []*message // without a final answer, in order
 	replaced bool       // a newer instance has been started
 	stopped  bool
+	leavesAt micros // it creates no message from then on, and ends with its last answer; 0 for never
 
 	last   *message   // the last confirmed one
 	resent bool       // it has lost its id, and sent old messages again
@@ -52,17 +53,20 @@ func (c *cluster) newProducer(g *group, id string) *producer {
 	return &producer{cluster: c, g: g, id: id, instance: c.instances, window: 1 + c.rng.IntN(8), target: c.anyNode()}
 }
 
-func (c *cluster) startProducer(g *group, id string) {
+func (c *cluster) startProducer(g *group, id string) *producer {
 	p := c.newProducer(g, id)
 	c.producers = append(c.producers, p)
 	c.after(c.between(0, 100*millisecond), p.run)
+	return p
 }
 
 func (p *producer) String() string {
 	return fmt.Sprintf("g%d producer %s#%d", p.g.id, p.id, p.instance)
 }
 
-func (p *producer) finished() bool { return p.stopped || p.calm && len(p.open) == 0 }
+func (p *producer) finished() bool { return p.stopped || p.leaving() && len(p.open) == 0 }
+
+func (p *producer) leaving() bool { return p.calm || p.leavesAt != 0 && p.now >= p.leavesAt }
 
 // run takes the producer's next step and schedules the one after it.
 func (p *producer) run() {
@@ -83,7 +87,9 @@ func (p *producer) run() {
 	default:
 		for range pick(p.loop, []int{0, 1, 1, 1, 1, 3}) {
 			switch {
-			case p.calm || p.now < p.idleUntil || len(p.open) >= p.window:
+			case p.leaving() || p.now < p.idleUntil || len(p.open) >= p.window:
+			case p.o.closing:
+				p.add(p.drawSize(), p.drawWant(), p.drawDeadline)
 			case p.o.handOver:
 				p.add(p.drawSize(), p.drawWant(), p.drawOptions, (*message).routeByHash)
 			case p.o.work:

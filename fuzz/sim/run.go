@@ -38,6 +38,7 @@ var runKinds = []runKind{
 	{"levers", leverOptions, leverCases},
 	{"handover", handOverOptions, handOverCases},
 	{"redo", redoOptions, redoCases},
+	{"closing", closingOptions, closingCases},
 }
 
 // runName returns the name of the kind of a run.
@@ -45,6 +46,8 @@ func (o *options) runName() string {
 	switch {
 	case o.ringSizes != nil:
 		return "redo"
+	case o.closing:
+		return "closing"
 	case o.rollbacks:
 		return "rollback"
 	case o.growsTo > 0:
@@ -161,6 +164,9 @@ func (c *cluster) play() {
 		return
 	case c.o.growsTo > 0:
 		c.playGrowth()
+		return
+	case c.o.closing:
+		c.playClosing()
 		return
 	case c.o.maintenance:
 		c.addMaintenanceQueues()

@@ -40,6 +40,11 @@ func TestWorkRunsCheckEveryRule(t *testing.T) {
 	cover(t, workOptions, workCases)
 }
 
+func TestClosingRunsCheckEveryRule(t *testing.T) {
+	tier.Search(t)
+	cover(t, closingOptions, closingCases)
+}
+
 func TestLeverRunsCheckEveryRule(t *testing.T) {
 	tier.Search(t)
 	cover(t, leverOptions, leverCases)

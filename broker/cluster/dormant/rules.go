@@ -36,6 +36,12 @@ func Settled(k *control.Queue) bool {
 		!k.Spec.KeepsHistory() && !k.Spec.Restoring
 }
 
+// Replaceable reports whether a replica may fail to open without a loss. An open replica survives a damaged entry, but
+// a closed one does not open.
+func Replaceable(q *engine.Queue, k *control.Queue) bool {
+	return len(k.Status.Placement) >= 3 || q.Counts().Present() == 0
+}
+
 // AtRest reports whether a replica has flushed and applied its whole log, and its group is quiescent under the planned
 // leader. A leader also knows that all members have that log. Members whose nodes are down do not count.
 func AtRest(s *raftstore.Status, k *control.Queue, up func(node uint64) bool) bool {
