@@ -15,6 +15,8 @@ type Queues struct {
 	mu     sync.RWMutex
 	byName map[string]*engine.Queue // guarded by mu; the newest queue of each name
 	byUID  map[uint64]*engine.Queue // guarded by mu
+
+	changes changeJournal
 }
 
 // Lookup returns the open queue with a name, or nil.
@@ -67,6 +69,7 @@ func (t *Queues) Put(q *engine.Queue) {
 		t.byName, t.byUID = make(map[string]*engine.Queue), make(map[uint64]*engine.Queue)
 	}
 	t.byUID[uint64(q.ID())] = q
+	t.changes.add(uint64(q.ID()))
 	if other := t.byName[q.Name()]; other == nil || other.ID() <= q.ID() {
 		t.byName[q.Name()] = q
 	}

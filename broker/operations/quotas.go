@@ -6,6 +6,8 @@ import (
 
 	"weida/broker/api/status"
 	"weida/broker/cluster"
+	"weida/broker/cluster/dormant"
+	"weida/broker/control/feature"
 	"weida/broker/queue"
 	"weida/broker/queue/engine"
 	"weida/broker/queue/quota"
@@ -13,13 +15,17 @@ import (
 )
 
 var reportSizes = nodeFunc("quotaSizes",
-	func(o *Node, _ context.Context, _ none) (quota.Report, error) { return o.c.Quotas.Report(), nil })
+	func(o *Node, _ context.Context, since quota.Cursor) (quota.Report, error) {
+		return o.c.Quotas.Report(since), nil
+	})
 
 // NewLedger returns the ledger of a node. node returns the node's operations, which need the ledger to be made.
 func NewLedger(m *cluster.Manager, node func() *Node) *quota.Ledger {
 	return quota.NewLedger(quota.Options{
 		Registry: m.Registry,
-		Sample:   func(covered func(uint64, string) bool) []quota.Size { return node().sampleSizes(covered) },
+		Sample: func(since quota.Position, covered func(string) bool) ([]quota.Size, quota.Position) {
+			return node().sampleSizes(since, covered)
+		},
 		Peers: func() (numbers []uint64) {
 			for _, other := range node().others() {
 				if m.Peers != nil && m.Peers.Links().Reachable(raftstore.NodeID(other.Number())) {
@@ -28,27 +34,32 @@ func NewLedger(m *cluster.Manager, node func() *Node) *quota.Ledger {
 			}
 			return numbers
 		},
-		Ask: func(ctx context.Context, number uint64) (quota.Report, error) {
-			return reportSizes.on(ctx, node(), number, none{})
+		Ask: func(ctx context.Context, number uint64, since quota.Cursor) (quota.Report, error) {
+			if m.Version() < feature.BriefReports {
+				since = quota.Cursor{}
+			}
+			return reportSizes.on(ctx, node(), number, since)
 		},
 	})
 }
 
 // sampleSizes implements quota.Options.Sample. It wakes no queue.
-func (o *Node) sampleSizes(covered func(uid uint64, name string) bool) (sizes []quota.Size) {
-	reached := o.reachedNodes()
-	for _, s := range o.cluster.AllDormant() { // first, so that a replica which opens meanwhile is not missed
-		answers := s.Leads() || !slices.Contains(reached, s.Group.Replication.LeaderNode)
-		if answers && covered(s.Size.UID, s.Group.Queue) && o.openQueue(s.Size.UID) == nil {
-			sizes = append(sizes, s.Size)
+func (o *Node) sampleSizes(since quota.Position, covered func(string) bool) (sizes []quota.Size, _ quota.Position) {
+	open, nextOpen := o.cluster.Queues.ChangedSince(since.Open)
+	closed := o.cluster.DormantSet.Since(dormant.Cursor(since.Dormant)) // second, for a replica that closes meanwhile
+	for _, c := range closed.List {
+		if s := c.Summary; o.cluster.Dormant(s.Group.ID) == s && covered(s.Group.Queue) {
+			size := s.Size
+			size.Term = max(s.Group.Term, 1) // a dormant follower has had its leader's whole log
+			sizes = append(sizes, size)
 		}
 	}
-	for _, q := range o.cluster.Queues.Unsorted() {
-		if l := q.Leadership(); (l.Local != nil || l.Leader.Node == 0) && covered(uint64(q.ID()), q.Name()) {
+	for _, q := range open {
+		if l := q.Leadership(); (l.Local != nil || l.Leader.Node == 0) && covered(q.Name()) {
 			sizes = append(sizes, sizeOf(q, l))
 		}
 	}
-	return sizes
+	return sizes, quota.Position{Open: nextOpen, Dormant: uint64(closed.Next)}
 }
 
 func sizeOf(q *engine.Queue, l engine.Leadership) quota.Size {

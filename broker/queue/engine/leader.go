@@ -181,6 +181,7 @@ func (m *Machine) Role(r raftstore.Role, term raftstore.Term, leader raftstore.L
 	} else {
 		q.leader.set(local, leader, term)
 	}
+	q.tellWatcher()
 	m.logTakeover(serves, leader.Node, term)
 	if serves || before.Local != nil || leader != before.Leader { // the steps of an election change nothing else
 		q.o.Changed(uint64(q.o.ID))

@@ -150,6 +150,7 @@ func (m *Machine) Apply(t raftstore.Term, i raftstore.Index, items []raftstore.I
 	entry.After = q.state.Counts()
 	q.traffic.Applied(q.o.Clock.Now(), &entry)
 	m.history.applied(i, q)
+	q.tellWatcher()
 	for _, p := range proposals {
 		q.appliedTag.Store(max(p.tag, q.appliedTag.Load()))
 		if p.tick != 0 {

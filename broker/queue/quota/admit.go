@@ -120,6 +120,9 @@ func (l *Ledger) chargeLocked(m *Message, r *record) Charge {
 			a.borrowed += m.Bytes
 		}
 	}
+	if !fits {
+		l.watched[r] = true
+	}
 	switch {
 	case fits:
 	case r.cutsAsItTakes(m):

@@ -1,8 +1,8 @@
 // Package quota enforces the bytes of quotas. The registry enforces their counts.
 //
-// Each node has a Ledger. In rounds, it asks all nodes for the sizes of the queues that they lead, and adds those up
-// for each quota. It keeps one size for each queue, so a queue counts once whichever node leads it, and keeps its last
-// size while no node reports it. No log takes part.
+// Each node has a Ledger. In rounds, it asks all nodes for the sizes of the queues that they lead and that have
+// changed, and adds those up for each quota. It keeps one size for each queue, so a queue counts once whichever node
+// leads it, and keeps its last size while no node reports it. An idle queue thus costs nothing. No log takes part.
 //
 // The node that admits a message charges it to the quotas of its queue. The charge counts until a round has begun after
 // the message was stored. A node thus knows its own messages at once, and those of other nodes after a round.
@@ -10,6 +10,7 @@ package quota
 
 import (
 	"context"
+	"crypto/rand"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -28,13 +29,13 @@ type Registry interface {
 // Options connect a Ledger to its node.
 type Options struct {
 	Registry Registry
-	// Sample returns the sizes of the queues that this node leads, and of its replicas that have no leader. It leaves out
-	// the queues that covered refuses.
-	Sample func(covered func(uid uint64, name string) bool) []Size
+	// Sample returns the sizes of the queues that this node leads, and of its replicas that are dormant or have no leader.
+	// It leaves out the queues that covered refuses, and may leave out those that have not changed since a position.
+	Sample func(since Position, covered func(name string) bool) (_ []Size, next Position)
 	// Peers returns the numbers of the other nodes that can be reached.
 	Peers func() []uint64
 	// Ask returns the Ledger.Report of another node.
-	Ask func(ctx context.Context, node uint64) (Report, error)
+	Ask func(ctx context.Context, node uint64, since Cursor) (Report, error)
 }
 
 // Ledger is what one node knows of the bytes under each quota. Its methods may be called from any goroutine.
@@ -48,13 +49,19 @@ type Ledger struct {
 	quotas   []control.Quota    // guarded by mu
 	accounts []*account         // guarded by mu; one for each of quotas
 	since    uint64             // guarded by mu; the registry's version when quotas last changed
+	epoch    string             // guarded by mu; changes with quotas
 	queues   map[uint64]*record // guarded by mu; by uid
+	watched  map[*record]bool   // guarded by mu; those that were worked on lately, or have lent bytes
+	followed uint64             // guarded by mu; the registry's version up to which queues has no deleted queue
 	next     chan struct{}      // guarded by mu; closed at the end of the next round that begins
 }
 
 // NewLedger returns a ledger that knows no quota until it runs.
 func NewLedger(o Options) *Ledger {
-	return &Ledger{o: o, hurry: make(chan struct{}, 1), queues: make(map[uint64]*record), next: make(chan struct{})}
+	return &Ledger{
+		o: o, hurry: make(chan struct{}, 1), queues: make(map[uint64]*record), watched: make(map[*record]bool),
+		next: make(chan struct{}),
+	}
 }
 
 // Active reports whether the cluster has a quota. l may be nil.
@@ -76,11 +83,15 @@ func (l *Ledger) follow() bool {
 			a = &account{uid: q.Metadata.UID, name: q.Metadata.Name, others: make(map[uint64]int64)}
 		}
 		a.setSpec(q.Spec)
+		a.stored = 0
+		a.unsettled = 0
 		return a
 	})
 	l.quotas, l.since = quotas, version
+	l.epoch = rand.Text()
 	for _, r := range l.queues {
 		r.accounts = l.coveringLocked(r.name)
+		r.count(1)
 	}
 	l.active.Store(len(quotas) > 0)
 	return true

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -25,9 +26,11 @@ type cluster struct {
 
 	mu      sync.Mutex
 	state   *control.State
-	sizes   [nodes]Size // by the queue
-	leaders [nodes]int  // by the queue
-	silent  [nodes]bool // by the node
+	sizes   [nodes]Size     // by the queue
+	leaders [nodes]int      // by the queue
+	silent  [nodes]bool     // by the node
+	history [nodes][][]Size // by the node, and then by the position: the sizes that it has led
+	sampled int             // the sizes in all reports
 }
 
 func (c *cluster) Read(f func(*control.State)) { f(c.state) }
@@ -54,8 +57,8 @@ func startCluster(t *testing.T) *cluster {
 	for node := range nodes {
 		c.ledgers[node] = NewLedger(Options{
 			Registry: c, Ask: c.ask,
-			Sample: func(func(uint64, string) bool) []Size { return c.ledBy(node) },
-			Peers:  func() []uint64 { return []uint64{uint64(node+1) % nodes, uint64(node+2) % nodes} },
+			Sample: func(since Position, _ func(string) bool) ([]Size, Position) { return c.changedOn(node, since) },
+			Peers:  func() []uint64 { return []uint64{uint64(node+1)%nodes + 1, uint64(node+2)%nodes + 1} },
 		})
 	}
 	var running sync.WaitGroup
@@ -78,7 +81,25 @@ func (c *cluster) ledBy(node int) (sizes []Size) {
 	return sizes
 }
 
-func (c *cluster) ask(ctx context.Context, node uint64) (Report, error) {
+// changedOn is ledBy without the sizes that were the same at a position.
+func (c *cluster) changedOn(node int, since Position) (sizes []Size, next Position) {
+	now := c.ledBy(node)
+	c.change(func() {
+		c.history[node] = append(c.history[node], now)
+		next.Open = uint64(len(c.history[node]))
+		for _, s := range now {
+			if since.Open == 0 || !slices.Contains(c.history[node][since.Open-1], s) {
+				sizes = append(sizes, s)
+			}
+		}
+		c.sampled += len(sizes)
+	})
+	return sizes, next
+}
+
+// ask takes the number of a node, which is one more than its index.
+func (c *cluster) ask(ctx context.Context, number uint64, since Cursor) (Report, error) {
+	node := number - 1
 	time.Sleep(roundTrip / 2)
 	defer time.Sleep(roundTrip / 2)
 	var silent bool
@@ -87,7 +108,7 @@ func (c *cluster) ask(ctx context.Context, node uint64) (Report, error) {
 		<-ctx.Done()
 		return Report{}, errors.New("no answer")
 	}
-	return c.ledgers[node].Report(), nil
+	return c.ledgers[node].Report(since), nil
 }
 
 func (c *cluster) change(f func()) {
@@ -182,5 +203,34 @@ func TestSilentNodesQueueCountsOnce(t *testing.T) {
 		expect("without the leader", 1000)
 		c.change(func() { c.leaders[2], c.sizes[2].Term, c.sizes[2].Bytes = 1, 2, 700 })
 		expect("with the next leader", 700)
+	})
+}
+
+// The first queue gets a new leader. Its old one then reports an outdated size, as from a summary.
+func TestSizesAreReportedOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := startCluster(t)
+		for _, step := range []struct {
+			leader      int
+			term        uint64
+			bytes, want int64
+		}{{0, 1, 100, 100}, {1, 2, 300, 300}, {0, 1, 100, 300}} {
+			c.change(func() {
+				c.leaders[0] = step.leader
+				c.sizes[0] = Size{UID: c.sizes[0].UID, Term: step.term, Bytes: step.bytes}
+				c.sampled = 0
+			})
+			time.Sleep(10 * Interval)
+			for node, l := range c.ledgers {
+				if got := l.Bytes(c.state.Version()); got != uint64(step.want) {
+					t.Errorf("after %+v, node %d counts %d bytes", step, node, got)
+				}
+			}
+			c.change(func() {
+				if c.sampled != nodes {
+					t.Errorf("after %+v, %d sizes were reported", step, c.sampled)
+				}
+			})
+		}
 	})
 }

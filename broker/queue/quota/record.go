@@ -15,9 +15,30 @@ type record struct {
 	accounts []*account // of the quotas that cover it; the list is replaced, and never changed
 	size     Size       // the last that a node has reported
 	reported bool       // size is set
+	node     uint64     // that has reported it; 0 is this one
 	lent     int64      // what it has grown beyond a limit since size was reported
 	workedAt time.Time  // when its consumers last had messages
 	ceiling  int64      // up to which it may grow while it cuts as it takes
+}
+
+// count adds the size to the accounts a number of times, which may be negative.
+func (r *record) count(times int64) {
+	for _, a := range r.accounts {
+		a.stored += times * r.size.Bytes
+		a.unsettled += times * r.size.Unsettled
+	}
+}
+
+// take replaces the size, unless a later leader has reported one.
+func (r *record) take(size Size, node uint64) {
+	if r.reported && (size.Term == 0 || size.Term < r.size.Term) { // a replica may be behind its last leader
+		return
+	}
+	r.count(-1)
+	r.size = size
+	r.reported = true
+	r.node = node
+	r.count(1)
 }
 
 // ceilingDivisor gives how far a queue that cuts as it takes may grow at a full quota: by a quarter. It grows if its

@@ -2,7 +2,8 @@ package quota
 
 import (
 	"context"
-	"maps"
+	"math"
+	"slices"
 	"sync"
 	"time"
 
@@ -23,7 +24,7 @@ const (
 // Size is one queue in a Report.
 type Size struct {
 	UID      uint64 `json:"u"`
-	Term     uint64 `json:"t,omitzero"` // 0 if the node does not lead it
+	Term     uint64 `json:"t,omitzero"` // 0 if the replica is open, and does not lead
 	Bytes    int64  `json:"b,omitzero"`
 	Consumed bool   `json:"c,omitzero"` // it has a consumer
 	Worked   bool   `json:"w,omitzero"` // its consumers have messages
@@ -34,6 +35,15 @@ type Size struct {
 	Unsettled int64 `json:"o,omitzero"`
 }
 
+// Position says which changes of its queues a node has reported. The zero value is before all of them.
+type Position struct{ Open, Dormant uint64 }
+
+// Cursor is a Position that holds while a node runs with the same quotas.
+type Cursor struct {
+	Epoch string
+	Position
+}
+
 // Report is what one node tells another.
 type Report struct {
 	Sizes []Size `json:"sizes"`
@@ -41,20 +51,28 @@ type Report struct {
 	Pending map[uint64]int64 `json:"pending,omitempty"`
 	// Borrowed has the debt that the node has added since its start, likewise.
 	Borrowed map[uint64]int64 `json:"borrowed,omitempty"`
+	// Next is for the next request. Release 0.7.0 leaves it out, and reports all sizes each time.
+	Next Cursor `json:"next,omitzero"`
 
-	node uint64 // that has answered
+	node  uint64 // that has answered; 0 is this one
+	since Cursor // of the request
 }
 
-// Report samples the queues of this node that a quota covers.
-func (l *Ledger) Report() Report {
-	report := Report{Pending: make(map[uint64]int64), Borrowed: make(map[uint64]int64)}
+// Report samples the queues of this node that a quota covers, and that have changed since a cursor.
+func (l *Ledger) Report(since Cursor) Report {
+	report := Report{since: since, Pending: make(map[uint64]int64), Borrowed: make(map[uint64]int64)}
 	if !l.Active() {
 		return report
 	}
-	report.Sizes = l.o.Sample(func(uid uint64, name string) bool {
-		l.mu.Lock()
-		defer l.mu.Unlock()
-		return len(l.recordLocked(uid, name).accounts) > 0
+	l.mu.Lock()
+	quotas := l.quotas
+	report.Next.Epoch = l.epoch
+	l.mu.Unlock()
+	if since.Epoch != report.Next.Epoch {
+		since = Cursor{}
+	}
+	report.Sizes, report.Next.Position = l.o.Sample(since.Position, func(name string) bool {
+		return slices.ContainsFunc(quotas, func(q control.Quota) bool { return q.Spec.Covers(name) })
 	})
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -69,7 +87,9 @@ func (l *Ledger) Report() Report {
 
 // Run follows the registry and makes the rounds, until ctx ends. It makes none while the cluster has no quota.
 func (l *Ledger) Run(ctx context.Context) {
-	peers := &asker{ask: l.o.Ask, asked: make(map[uint64]bool), answers: make(map[uint64]Report)}
+	peers := &asker{
+		ask: l.o.Ask, cursors: make(map[uint64]Cursor), asked: make(map[uint64]bool), answers: make(map[uint64]Report),
+	}
 	defer peers.running.Wait()
 	defer func() { close(l.next) }() // nobody waits for a node that stops; only this goroutine changes next
 	var due <-chan time.Time
@@ -109,66 +129,99 @@ func (l *Ledger) round(ctx context.Context, peers *asker) time.Duration {
 		reports = peers.askAll(ctx, l.o.Peers())
 	}
 	began := time.Now()
-	sizes := latest(append(reports, Report{Sizes: l.Report().Sizes}))
-	l.followQueues(sizes)
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.addUpLocked(sizes, reports)
-	return time.Since(began)
-}
-
-// latest returns the size of each queue in its highest term. Two nodes report a queue during a change of its leader.
-func latest(reports []Report) map[uint64]Size {
-	sizes := make(map[uint64]Size)
-	for _, report := range reports {
-		for _, s := range report.Sizes {
-			if other, seen := sizes[s.UID]; !seen || s.Term > other.Term {
-				sizes[s.UID] = s
-			}
-		}
-	}
-	return sizes
-}
-
-// followQueues adds a record for each reported queue that the registry has. It removes those of deleted queues.
-func (l *Ledger) followQueues(sizes map[uint64]Size) {
+	all := append(reports, l.Report(peers.cursors[0]))
+	var changed []*record
 	l.o.Registry.Read(func(s *control.State) {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		maps.DeleteFunc(l.queues, func(uid uint64, _ *record) bool { return !l.Active() || s.QueueName(uid) == "" })
-		for uid := range sizes {
-			if name := s.QueueName(uid); name != "" {
-				l.recordLocked(uid, name)
+		l.followQueuesLocked(s)
+		for i := range all {
+			taken, complete := l.takeLocked(s, &all[i])
+			changed = append(changed, taken...)
+			if complete && all[i].since == peers.cursors[all[i].node] {
+				peers.cursors[all[i].node] = all[i].Next
 			}
 		}
+		l.addUpLocked(all, changed)
 	})
+	if !l.Active() {
+		clear(peers.cursors)
+	}
+	return time.Since(began)
 }
 
-func (l *Ledger) addUpLocked(sizes map[uint64]Size, others []Report) {
+// followQueuesLocked removes the records of deleted queues. A queue whose record has changed may have been recovered,
+// so its next size counts whatever its term is.
+func (l *Ledger) followQueuesLocked(s *control.State) {
+	follow := func(uid uint64) {
+		if r := l.queues[uid]; r != nil && l.Active() && s.QueueName(uid) != "" {
+			r.size.Term = 0
+		} else if r != nil {
+			r.count(-1)
+			delete(l.queues, uid)
+			delete(l.watched, r)
+		}
+	}
+	changes, held := s.Changes(l.followed, math.MaxInt)
+	l.followed = s.Version()
+	for i := range changes {
+		follow(changes[i].UID)
+	}
+	if !held || !l.Active() {
+		for uid := range l.queues {
+			follow(uid)
+		}
+	}
+}
+
+// takeLocked takes the sizes of a report, and returns their records. The report is not complete if it has a queue that
+// is newer than the registry.
+func (l *Ledger) takeLocked(s *control.State, report *Report) (taken []*record, complete bool) {
+	complete = true
+	for _, size := range report.Sizes {
+		name := s.QueueName(size.UID)
+		if name == "" {
+			complete = complete && size.UID <= s.Version()
+			continue
+		}
+		r := l.recordLocked(size.UID, name)
+		discovered := !r.reported && size.UID <= l.since // its bytes are older than the limit
+		for _, a := range r.accounts {
+			a.based = a.based && !discovered
+		}
+		r.take(size, report.node)
+		if r.size.Worked {
+			l.watched[r] = true
+		}
+		taken = append(taken, r)
+	}
+	return taken, complete
+}
+
+// addUpLocked ends a round. The last report is this node's.
+func (l *Ledger) addUpLocked(all []Report, changed []*record) {
+	others, now := all[:len(all)-1], time.Now()
 	for _, a := range l.accounts {
-		a.stored, a.elsewhere, a.sampled, a.worked = 0, 0, a.sampling, a.worked[:0]
-		a.unsettled = 0
+		a.elsewhere = 0
+		a.sampled = a.sampling
+		a.worked = a.worked[:0]
 		for _, report := range others {
 			a.elsewhere += report.Pending[a.uid]
 		}
 	}
-	now := time.Now()
-	for uid, r := range l.queues {
-		size, reported := sizes[uid]
-		discovered := reported && !r.reported && uid <= l.since // its bytes are older than the limit
-		if reported && (size.Term != 0 || !r.reported) {        // a replica may be behind its last leader
-			r.size, r.reported, r.lent = size, true, 0
+	for r := range l.watched {
+		if slices.ContainsFunc(all, func(report Report) bool { return report.node == r.node }) { // its size is current
+			r.lent = 0
 		}
 		if r.size.Worked {
 			r.workedAt = now
 		}
-		for _, a := range r.accounts {
-			a.stored += r.size.Bytes
-			a.unsettled += r.size.Unsettled
-			a.based = a.based && !discovered
-			if now.Sub(r.workedAt) < workedFor {
+		if now.Sub(r.workedAt) < workedFor {
+			for _, a := range r.accounts {
 				a.worked = append(a.worked, r.name)
 			}
+		} else if r.lent == 0 {
+			delete(l.watched, r)
 		}
 	}
 	for _, a := range l.accounts {
@@ -180,14 +233,15 @@ func (l *Ledger) addUpLocked(sizes map[uint64]Size, others []Report) {
 		}
 		a.updateBase(newDebt)
 	}
-	for _, r := range l.queues {
+	for _, r := range changed {
 		r.updateCeiling()
 	}
 }
 
 // asker collects the reports of the other nodes. It has at most one request to each under way.
 type asker struct {
-	ask     func(context.Context, uint64) (Report, error)
+	ask     func(context.Context, uint64, Cursor) (Report, error)
+	cursors map[uint64]Cursor // up to which the rounds have taken the sizes of each node; 0 is this one
 	running sync.WaitGroup
 
 	mu      sync.Mutex
@@ -225,16 +279,18 @@ func (a *asker) begin(ctx context.Context, node uint64) chan struct{} {
 		return done
 	}
 	a.asked[node] = true
+	since := a.cursors[node]
 	a.running.Go(func() {
 		defer close(done)
 		ctx, cancel := context.WithTimeout(ctx, askTimeout)
 		defer cancel()
-		report, err := a.ask(ctx, node)
+		report, err := a.ask(ctx, node, since)
 		a.mu.Lock()
 		defer a.mu.Unlock()
 		delete(a.asked, node)
 		if err == nil {
 			report.node = node
+			report.since = since
 			a.answers[node] = report
 		}
 	})
