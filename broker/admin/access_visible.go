@@ -10,6 +10,7 @@ import (
 	"weida/broker/api/status"
 	"weida/broker/control"
 	"weida/broker/wire/routing"
+	"weida/internal/lists"
 )
 
 // This file removes from a response what only an admin may see. Each function copies what it changes, because responses
@@ -19,9 +20,7 @@ import (
 func visible(who access.Principal, reg status.Registry) status.Registry {
 	reg.Quotas = visibleQuotas(who, reg.Quotas)
 	if !who.SeesStatus() {
-		reg.Queues = slices.DeleteFunc(slices.Clone(reg.Queues), func(q control.Queue) bool {
-			return !httpapi.MaySee(who, q.Metadata.Name)
-		})
+		reg.Queues = lists.Filter(reg.Queues, func(q control.Queue) bool { return httpapi.MaySee(who, q.Metadata.Name) })
 		reg.Exchanges = slices.DeleteFunc(slices.Clone(reg.Exchanges), func(e control.Exchange) bool {
 			return !httpapi.MaySeeExchange(who, e.Metadata.Name)
 		})

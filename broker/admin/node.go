@@ -61,6 +61,8 @@ type Node interface {
 	Nodes() []control.Node
 	// GroupFacts returns the facts of this node and then of the others. Their Groups may be limited to that group.
 	GroupFacts(ctx context.Context, group uint64) []status.Facts
+	// QueueFacts is GroupFacts for one or more queues.
+	QueueFacts(ctx context.Context, uids []uint64) []status.Facts
 	// Connectors returns the connectors that the node runs, in order of uid.
 	Connectors() []status.ConnectorActivity
 	// HTTPS returns the https port of each of the members. With fresh, it asks those too that have answered before.

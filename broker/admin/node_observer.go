@@ -96,6 +96,23 @@ func (o *observer) presenter(ctx context.Context, reg status.Registry) *status.P
 	return o.localPresenter().WithCluster(k)
 }
 
+// pagePresenter is presenter for some queues. It asks the nodes about no others.
+func (o *observer) pagePresenter(ctx context.Context, reg status.Registry, page []control.Queue) *status.Presenter {
+	if len(reg.Nodes) < 2 || len(page) == 0 {
+		return o.localPresenter()
+	}
+	covered := len(page)
+	if reg.ClusterVersion < feature.BriefReports {
+		covered = len(reg.Queues)
+	}
+	ctx, cancel := context.WithTimeout(ctx, factsTimeout+time.Duration(covered)*factsTimePerQueue)
+	defer cancel()
+	facts := o.node.QueueFacts(ctx, lists.Map(page, func(q control.Queue) uint64 { return q.Metadata.UID }))
+	o.stalls.Recall(&facts[0])
+	reg.Queues = page
+	return o.localPresenter().WithCluster(clusterOf(reg, facts))
+}
+
 // queuePresenter is presenter for the queue reg.Queues[i]. It asks the nodes about no other queue.
 func (o *observer) queuePresenter(ctx context.Context, reg status.Registry, i int) *status.Presenter {
 	if len(reg.Nodes) < 2 {

@@ -173,6 +173,8 @@ func (r *rig) GroupFacts(context.Context, uint64) []status.Facts {
 
 func (r *rig) RegistryOfName(string) status.Registry { return r.Registry() }
 
+func (r *rig) QueueFacts(ctx context.Context, _ []uint64) []status.Facts { return r.GroupFacts(ctx, 0) }
+
 func (r *rig) ReadState(f func(*control.State)) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -55,6 +55,10 @@ func (n *clusterNode) RegistryOfName(string) status.Registry { return n.Registry
 func (n *clusterNode) LocalInFull() status.Facts             { return n.Facts[0] }
 func (n *clusterNode) Local() status.Facts                   { return n.Facts[0] }
 
+func (n *clusterNode) QueueFacts(ctx context.Context, _ []uint64) []status.Facts {
+	return append([]status.Facts{n.Local()}, n.Others(ctx)...)
+}
+
 func (n *clusterNode) Others(ctx context.Context) []status.Facts {
 	n.gathered++
 	if ctx.Err() != nil {

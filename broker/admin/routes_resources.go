@@ -215,9 +215,7 @@ func (s *resourceRoutes) all(w http.ResponseWriter, c *httpapi.Call, k *kind) er
 	} else if !local && k == exchanges {
 		seen = s.exchangePresenter(c.Context(), reg, reg.Exchanges[from:to])
 	} else if !local && k == queues {
-		page := reg
-		page.Queues = reg.Queues[from:to]
-		seen = s.presenter(c.Context(), page)
+		seen = s.pagePresenter(c.Context(), reg, reg.Queues[from:to])
 	} else if !local && !k.Rule {
 		seen = s.presenter(c.Context(), reg)
 	}

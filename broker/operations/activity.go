@@ -7,6 +7,7 @@ import (
 	"weida/broker/api/status"
 	"weida/broker/control"
 	"weida/broker/operations/activity"
+	"weida/broker/operations/dormantparts"
 	"weida/broker/queue"
 	"weida/internal/host/wait"
 )
@@ -17,16 +18,29 @@ func (o *Node) commonTime() time.Time { return o.cluster.Clocks.Own().Add(-o.clu
 // recordActivity samples the queues that this node leads, until ctx ends. It wakes none of them.
 func (o *Node) recordActivity(ctx context.Context) {
 	for at := o.commonTime(); ; at = o.commonTime().Round(activity.Step) {
-		led := make(map[uint64]activity.Counts)
-		for _, q := range o.cluster.Queues.Led() {
-			led[uint64(q.ID())] = activityCounts(q.Counts())
+		open, led := o.cluster.Queues.Led(), make(map[uint64]activity.Counts)
+		parts := o.dormantParts()
+		for _, q := range open {
+			if _, closed := parts.Find(uint64(q.ID())); closed == nil {
+				led[uint64(q.ID())] = activityCounts(q.Counts())
+			}
 		}
-		o.activity.Record(at, led, o.c.Latency.Histograms())
+		o.activity.Record(at, led, dormantActivity(parts, o.links()), o.c.Latency.Histograms())
 		next := at.Round(activity.Step).Add(activity.Step)
 		if !wait.Sleep(ctx, min(next.Sub(o.commonTime()), 2*activity.Step)) {
 			return
 		}
 	}
+}
+
+func dormantActivity(parts dormantparts.Parts, links dormantparts.Links) activity.Dormant {
+	return activity.Dormant{Depth: parts.Messages(links), Find: func(uid uint64) (activity.Counts, bool) {
+		part, r := parts.Find(uid)
+		if r == nil || !links.Answers(part.Members, r) {
+			return activity.Counts{}, false
+		}
+		return activity.Counts{In: r.Live.In, Depth: r.Live.Present()}, true
+	}}
 }
 
 func activityCounts(k queue.Counts) activity.Counts {

@@ -89,8 +89,9 @@ func (o *Node) liveOf(q *engine.Queue, raft *raftstore.Status) status.Live {
 const allGroups = 0
 
 // Local implements admin.Node.
-func (o *Node) Local() status.Facts {
-	list := o.replicas()
+func (o *Node) Local() status.Facts { return o.briefFacts(o.replicas()) }
+
+func (o *Node) briefFacts(list replicaList) status.Facts {
 	f := o.factsAbout(allGroups, list.singles)
 	f.Dormant = list.dormant.Replicas()
 	return f
@@ -184,13 +185,23 @@ func (o *Node) queuesOf(group uint64) (records []*control.Queue) {
 
 // Others implements admin.Node.
 func (o *Node) Others(ctx context.Context) []status.Facts {
+	return o.othersBriefly(ctx, o.dormantParts(), nil)
+}
+
+// QueueFacts implements admin.Node.
+func (o *Node) QueueFacts(ctx context.Context, uids []uint64) []status.Facts {
+	own := o.replicas().only(uids)
+	return append([]status.Facts{o.briefFacts(own)}, o.othersBriefly(ctx, own.dormant, uids)...)
+}
+
+// othersBriefly asks about some queues, or all if uids is empty. own has this node's dormant replicas of them.
+func (o *Node) othersBriefly(ctx context.Context, own dormantparts.Parts, uids []uint64) []status.Facts {
 	if o.cluster.Version() < feature.BriefReports {
 		return o.otherFacts(ctx, allGroups)
 	}
-	own := o.replicas().dormant
-	digests := own.Digests()
+	request := briefRequest{own.Digests(), uids}
 	return o.askForFacts(ctx, func(node uint64) (*status.Facts, error) {
-		reply, err := readBriefFacts.on(ctx, o, node, digests)
+		reply, err := readBriefFacts.on(ctx, o, node, request)
 		if reply.Facts != nil {
 			reply.Facts.Dormant = own.Resolve(reply.Dormant)
 		}
@@ -198,16 +209,23 @@ func (o *Node) Others(ctx context.Context) []status.Facts {
 	})
 }
 
-// briefFacts are the facts about allGroups, without the dormant replicas that the asking node has too.
-type briefFacts struct {
+type briefRequest struct {
+	Digests []uint64 `json:"digests"` // of the asking node's dormant replicas
+	UIDs    []uint64 `json:"uids"`    // of the queues; empty for all
+}
+
+// briefReply has facts without the dormant replicas that the asking node has too.
+type briefReply struct {
 	Facts   *status.Facts      `json:"facts"`
 	Dormant dormantparts.Reply `json:"dormant"`
 }
 
-// readBriefFacts takes the digests of the asking node's dormant replicas.
-var readBriefFacts = nodeFunc("briefFacts", func(o *Node, _ context.Context, digests []uint64) (briefFacts, error) {
+var readBriefFacts = nodeFunc("briefFacts", func(o *Node, _ context.Context, r briefRequest) (briefReply, error) {
 	list := o.replicas()
-	return briefFacts{new(o.factsAbout(allGroups, list.singles)), list.dormant.Reply(digests, o.links())}, nil
+	if len(r.UIDs) > 0 {
+		list = list.only(r.UIDs)
+	}
+	return briefReply{new(o.factsAbout(allGroups, list.singles)), list.dormant.Reply(r.Digests, o.links())}, nil
 })
 
 // GroupFacts implements admin.Node.

@@ -91,7 +91,7 @@ func (o *Node) cutOff() bool {
 	led := func(q *engine.Queue) bool { return !leaderless(new(q.Group().Status())) }
 	present, reached := len(replicated) > 0, o.reachedNodes()
 	isReached := func(node uint64) bool { return slices.Contains(reached, node) }
-	for _, part := range o.replicaLists.index.Update(o.cluster.DormantSet).List {
+	for _, part := range o.dormantParts().List {
 		if len(part.Members) > 0 {
 			if 2*lists.Count(part.Members, isReached) > len(part.Members) {
 				return false // a request would elect a leader

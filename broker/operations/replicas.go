@@ -2,6 +2,7 @@ package operations
 
 import (
 	"iter"
+	"slices"
 	"sync"
 
 	"weida/broker/api/status"
@@ -37,7 +38,7 @@ func (o *Node) replicas() replicaList {
 	l := &o.replicaLists
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	reg, parts := o.registry.Copy(), l.index.Update(o.cluster.DormantSet)
+	reg, parts := o.registry.Copy(), o.dormantParts()
 	if reg.Version != l.version {
 		l.noticed = o.lackingDefaults(reg.Queues)
 	}
@@ -53,6 +54,21 @@ func (o *Node) replicas() replicaList {
 		}
 	}
 	return replicaList{parts, lists.Map(l.singles, func(i int) *control.Queue { return &reg.Queues[i] }), l.noticed}
+}
+
+func (o *Node) dormantParts() dormantparts.Parts {
+	return o.replicaLists.index.Update(o.cluster.DormantSet)
+}
+
+// only returns the list for some queues.
+func (l replicaList) only(uids []uint64) replicaList {
+	sorted := slices.Sorted(slices.Values(uids))
+	l.dormant = l.dormant.Only(uids)
+	l.singles = lists.Filter(l.singles, func(k *control.Queue) bool {
+		_, found := slices.BinarySearch(sorted, k.Metadata.UID)
+		return found
+	})
+	return l
 }
 
 func (o *Node) lackingDefaults(queues []control.Queue) map[uint64]bool {

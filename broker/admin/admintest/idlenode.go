@@ -62,6 +62,8 @@ func (IdleNode) Nodes() []control.Node { return nil }
 
 func (IdleNode) GroupFacts(context.Context, uint64) []status.Facts { return nil }
 
+func (IdleNode) QueueFacts(context.Context, []uint64) []status.Facts { return nil }
+
 func (IdleNode) Connectors() []status.ConnectorActivity { return nil }
 
 func (IdleNode) HTTPS(_ context.Context, members []control.Node, _ bool) []status.HTTPSNode {

@@ -42,8 +42,8 @@ const (
 	requestTimeout = 45 * time.Second
 	// idleTimeout is how long an unused connection is kept. A node keeps it longer.
 	idleTimeout = 15 * time.Second
-	// responseMax limits one response, in bytes. Lists are fetched in pages.
-	responseMax = 64 << 20
+	// responseMax limits one response, in bytes. Lists are fetched in pages, but those of groups are not.
+	responseMax = 256 << 20
 )
 
 // Options configure a Client. The zero value suits a node's loopback port.

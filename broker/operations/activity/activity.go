@@ -19,7 +19,7 @@ const (
 	StalledAfter = time.Minute
 
 	kept = time.Hour
-	// loadsMax limits the loads of single queues in all samples, which take 40 bytes each. Beyond it, the oldest samples
+	// loadsMax limits the loads of single queues in all samples, which take 48 bytes each. Beyond it, the oldest samples
 	// keep only their totals.
 	loadsMax = 200_000
 )
@@ -31,7 +31,10 @@ type Counts struct {
 }
 
 // load is a queue's part of a sample. in and out count the messages since the sample before.
-type load struct{ uid, depth, unsettled, in, out uint64 }
+type load struct {
+	uid, depth, unsettled, in, out uint64
+	dormantDepth                   uint64 // in the sample before, if the queue was dormant then
+}
 
 func (l *load) add(other load) {
 	l.depth, l.unsettled = l.depth+other.depth, l.unsettled+other.unsettled
@@ -42,7 +45,7 @@ type sample struct {
 	at      time.Time
 	seconds float64 // since the sample before
 	total   load
-	queues  []load // by uid; without those that are empty and idle
+	queues  []load // by uid; without those that are dormant, or empty and idle
 	trimmed bool   // queues has been dropped
 	latency map[string]status.Histogram
 }
@@ -58,20 +61,28 @@ type Recorder struct {
 	mu      sync.Mutex
 	at      time.Time // of the latest sample
 	queues  map[uint64]tracked
+	dormant Dormant
 	latency map[string]status.Histogram
 	samples []sample // the oldest first
 	loads   int      // in all samples
 }
 
-// Record adds a sample of the queues that the node leads, by uid, and of its histograms of latency since its start.
-func (r *Recorder) Record(at time.Time, queues map[uint64]Counts, latency map[string]status.Histogram) {
+// Record adds a sample of the open queues that the node leads, by uid, of its dormant ones, and of its histograms of
+// latency since its start.
+func (r *Recorder) Record(at time.Time, queues map[uint64]Counts, dormant Dormant, latency map[string]status.Histogram) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	s := sample{at: at, seconds: at.Sub(r.at).Seconds(), latency: increase(r.latency, latency)}
+	s.total.depth = dormant.Depth
 	now := make(map[uint64]tracked, len(queues))
 	for uid, k := range queues {
 		l, progress := load{uid: uid, depth: k.Depth, unsettled: k.Unsettled}, at
-		if was, ok := r.queues[uid]; ok && k.In >= was.In && k.In-k.Depth >= was.In-was.Depth {
+		was, ok := r.queues[uid]
+		if !ok {
+			was.Counts, ok = r.dormant.counts(uid)
+			l.dormantDepth = was.Depth
+		}
+		if ok && k.In >= was.In && k.In-k.Depth >= was.In-was.Depth {
 			l.in, l.out = k.In-was.In, k.In-k.Depth-(was.In-was.Depth)
 			if was.Unsettled > 0 && k.Settled == was.Settled {
 				progress = was.progress
@@ -89,6 +100,7 @@ func (r *Recorder) Record(at time.Time, queues map[uint64]Counts, latency map[st
 		r.samples, r.loads = nil, 0 // this is the first sample, or the clock was set back
 	}
 	r.at, r.queues, r.latency = at, now, latency
+	r.dormant = dormant
 	r.trim()
 }
 
@@ -136,20 +148,28 @@ func (r *Recorder) Stalled(uid uint64, k Counts) time.Duration {
 
 // Points returns the sums of the selected queues, the oldest first. The caller must not change their histograms.
 func (r *Recorder) Points(q status.ActivityQuery) (points []status.ActivityPoint) {
-	selected := make(map[uint64]bool, len(q.Queues))
-	for _, uid := range q.Queues {
-		selected[uid] = true
-	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for _, s := range r.samples {
+	// A sample has no load for a dormant queue. Going back in time, such a queue keeps its depth until it has one.
+	depths, allDepths := make(map[uint64]uint64, len(q.Queues)), uint64(0)
+	for _, uid := range q.Queues {
+		k, _ := r.dormant.counts(uid)
+		depths[uid] = k.Depth
+		allDepths += k.Depth
+	}
+	for _, s := range slices.Backward(r.samples) {
 		if !q.All {
-			if s.total, s.latency = (load{}), nil; s.trimmed {
-				continue
+			if s.trimmed {
+				break
 			}
+			s.total = load{depth: allDepths}
+			s.latency = nil
 			for _, l := range s.queues {
-				if selected[l.uid] {
+				if depth, selected := depths[l.uid]; selected {
 					s.total.add(l)
+					s.total.depth -= depth
+					depths[l.uid] = l.dormantDepth
+					allDepths += l.dormantDepth - depth
 				}
 			}
 		}
@@ -158,6 +178,7 @@ func (r *Recorder) Points(q status.ActivityQuery) (points []status.ActivityPoint
 			Rates: status.Rates{In: float64(s.total.in) / s.seconds, Out: float64(s.total.out) / s.seconds},
 		})
 	}
+	slices.Reverse(points)
 	return points
 }
 

@@ -20,13 +20,13 @@ func TestRecorderKeepsAnHourAndBoundsItsMemory(t *testing.T) {
 	}
 	const hour = int(kept / Step)
 	for step := range hour + 10 {
-		r.Record(at(step), queues, nil)
+		r.Record(at(step), queues, Dormant{}, nil)
 	}
 	all, one := r.Points(status.ActivityQuery{All: true}), r.Points(status.ActivityQuery{Queues: []uint64{7}})
 	if len(all) != hour+1 || all[0].Depth != 400 || len(one) != loadsMax/400 || one[0].Depth != 1 {
 		t.Errorf("there are %d points of all queues, and %d of one", len(all), len(one))
 	}
-	r.Record(at(0), queues, nil)
+	r.Record(at(0), queues, Dormant{}, nil)
 	if points := r.Points(status.ActivityQuery{All: true}); len(points) != 0 {
 		t.Errorf("%d points are left after the clock was set back", len(points))
 	}
@@ -49,5 +49,29 @@ func TestMergeLeavesOutTimesThatANodeHasSkipped(t *testing.T) {
 	if !slices.Equal(depths, []uint64{2, 2, 2, 3}) || !slices.Equal(a.Incomplete, []string{"down", "restarted"}) ||
 		a.Points[0].AgeSeconds != 25 {
 		t.Errorf("got %+v", a)
+	}
+}
+
+// The queue closes with 5 messages. It opens, gets 2 more, and closes again.
+func TestDormantQueuesKeepTheirDepth(t *testing.T) {
+	var r Recorder
+	for step, depth := range []uint64{5, 5, 5, 5, 7, 7} {
+		k := Counts{In: depth, Depth: depth}
+		if step < 2 || step == 4 {
+			r.Record(at(step), map[uint64]Counts{7: k}, Dormant{}, nil)
+		} else {
+			r.Record(at(step), nil, Dormant{depth, func(uid uint64) (Counts, bool) { return k, uid == 7 }}, nil)
+		}
+	}
+	for _, q := range []status.ActivityQuery{{All: true}, {Queues: []uint64{7}}} {
+		var depths []uint64
+		var in float64
+		for _, p := range r.Points(q) {
+			depths = append(depths, p.Depth)
+			in += p.Rates.In * Step.Seconds()
+		}
+		if !slices.Equal(depths, []uint64{5, 5, 5, 7, 7}) || in != 2 {
+			t.Errorf("%+v: the depths are %v, and %v messages have entered", q, depths, in)
+		}
 	}
 }

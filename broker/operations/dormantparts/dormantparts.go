@@ -25,6 +25,7 @@ type Part struct {
 	Members  []uint64                // the numbers of those nodes, in order; empty for owners
 	Replicas []status.DormantReplica // by uid
 	Digest   uint64                  // covers all but the values of the counts, which follow from the log
+	messages map[uint64]uint64       // in its queues, by the node that has led them last
 }
 
 // Parts is the state of an Index at one moment. It never changes.
@@ -99,11 +100,17 @@ func (p *Part) with(changes []dormant.Change) *Part {
 			list = slices.Insert(list, at, BriefOf(c.Summary))
 		}
 	}
-	next := &Part{Members: MembersOf(changes[0].Summary), Replicas: list}
+	return newPart(MembersOf(changes[0].Summary), list)
+}
+
+func newPart(members []uint64, list []status.DormantReplica) *Part {
+	next := &Part{Members: members, Replicas: list, messages: make(map[uint64]uint64)}
 	for _, r := range list {
 		next.Digest = digestOf(next.Digest, r.UID, r.Term, r.Written, r.Leader)
 		if r.Live == nil {
 			next.Digest++
+		} else if n := r.Live.Present(); n > 0 {
+			next.messages[r.Leader] += n
 		}
 	}
 	return next
@@ -166,6 +173,28 @@ func (l Links) Answerer(members []uint64, leader uint64) (node uint64) {
 // Answers reports whether this node is the Answerer for a replica, and has its counts.
 func (l Links) Answers(members []uint64, r *status.DormantReplica) bool {
 	return r.Live != nil && l.Answerer(members, r.Leader) == l.Self
+}
+
+// Messages counts those in the queues for which a node answers.
+func (p Parts) Messages(links Links) (sum uint64) {
+	for _, part := range p.List {
+		for leader, n := range part.messages {
+			if links.Answerer(part.Members, leader) == links.Self {
+				sum += n
+			}
+		}
+	}
+	return sum
+}
+
+// Only returns parts for a request and its reply, with one of the replicas in each. Find finds nothing in them.
+func (p Parts) Only(uids []uint64) (few Parts) {
+	for _, uid := range uids {
+		if part, r := p.Find(uid); r != nil {
+			few.List = append(few.List, newPart(part.Members, []status.DormantReplica{*r}))
+		}
+	}
+	return few
 }
 
 // Digests returns what a node sends with its request.
