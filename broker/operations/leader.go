@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"weida/broker/api/status"
 	"weida/broker/cluster/registry"
 	"weida/broker/control"
 	"weida/broker/endpoint/peer"
@@ -27,8 +28,8 @@ type leaderCall[Q, A any] struct {
 	// changes reports whether a request must not be repeated if its answer is lost. nil says that any may be.
 	changes func(Q) bool
 	serve   func(ledQueue, context.Context, Q) (A, *wire.Error)
-	// dormant, unless it is nil, may answer from the summary of a dormant leader.
-	dormant func(o *Node, uid uint64) (_ A, ok bool)
+	// dormant, unless it is nil, answers from the counts of a dormant replica, which then stays closed.
+	dormant func(o *Node, uid uint64, live *status.Live) A
 
 	call nodeCall[Q, A] // set by declareOnLeader
 }
@@ -36,10 +37,11 @@ type leaderCall[Q, A any] struct {
 // declareOnLeader makes nodes serve a call. A node that does not lead the queue does nothing, and answers NotLeader.
 func declareOnLeader[Q, A any](c leaderCall[Q, A]) leaderCall[Q, A] {
 	c.call = declare(nodeCall[Q, A]{c.name, func(o *Node, ctx context.Context, uid uint64, r Q) (a A, _ error) {
-		if c.dormant != nil {
-			if a, ok := c.dormant(o, uid); ok {
-				return a, nil
+		if s := o.cluster.Dormant(uid); c.dormant != nil && s != nil && s.Live() != nil {
+			if live, answers := o.dormantLive(s); answers {
+				return c.dormant(o, uid, &live), nil
 			}
+			return a, notLeading()
 		}
 		o.wake(ctx, uid)
 		o.cluster.Hasten(uid)

@@ -31,13 +31,10 @@ var countOne = declareOnLeader(leaderCall[none, status.QueueCounts]{
 		counts.Leader = l.node.number()
 		return counts, nil
 	},
-	dormant: func(o *Node, uid uint64) (status.QueueCounts, bool) {
-		k, _ := o.registry.QueueOf(uid)
-		_, s := o.cluster.ReplicaOf(&k)
-		live, answers := o.dormantLive(s)
-		counts := withZeroRates(dormantCounts(uid, &live))
+	dormant: func(o *Node, uid uint64, live *status.Live) status.QueueCounts {
+		counts := withZeroRates(dormantCounts(uid, live))
 		counts.Leader = o.number()
-		return counts, answers
+		return counts
 	},
 })
 

@@ -76,6 +76,17 @@ func TestReportsCoverDormantQueuesAndOpenNone(t *testing.T) {
 		c.Stop(0)
 		time.Sleep(15 * time.Second)
 		c.wantReports(status.Degraded, 3)
+		uid := c.Queue("q").Metadata.UID
+		if counts, err := rig.ViewOf(c.Nodes[2]).QueueCounts(c.Ctx, uid); err != nil || counts.Ready != 2 {
+			t.Errorf("without the leader, the counts are %+v, %v", counts, err)
+		}
+		c.wantDormant("other", "q")
+
+		c.Stop(1)
+		time.Sleep(15 * time.Second)
+		if counts, err := rig.ViewOf(c.Nodes[2]).QueueCounts(c.Ctx, uid); err == nil {
+			t.Errorf("without a majority, the counts are %+v", counts)
+		}
 		c.wantDormant("other", "q")
 	})
 }
