@@ -157,6 +157,13 @@
 // may report lost ones. --break history-body, history-gap and history-cut build nodes with a bug in each of the first
 // three rules.
 //
+// # Unused queues
+//
+// The nodes have closeIdleAfter: 2s, unless a release in --bin lacks that key. Three further queues get a producer or a
+// consumer for half a second, every few seconds, so their replicas close and open under the faults. One has delayed
+// messages, whose delays are long enough to close it while 80 s of the run are left. One is written if the run has
+// written queues. The report counts the replicas that a look at each node every second has found dormant.
+//
 // # Report
 //
 // The exit status is 0 if no rule was violated, and every queue recovered and was drained within --heal (90 s) of the

@@ -34,6 +34,8 @@ type slot struct {
 	codec   control.Compression // empty for none
 	keyed   bool                // one of its producers has idempotency keys instead of an id
 	bound   bool                // an exchange may route to it
+	rare    bool                // clients use it only now and then
+	delays  bool                // some of its messages have delays
 	limit   uint64              // of its messages; 0 for none
 	sampled bool                // its last queue holds the samples of leaveSamples
 

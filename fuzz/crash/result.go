@@ -145,6 +145,9 @@ func (res *result) table() string {
 		row("processes that refused a foreign directory\t%d", res.rejected)
 	}
 	row("leader changes, changes by the operator\t%d, %d", len(res.elected), res.changes.Load())
+	if d := res.dormancy; res.closing {
+		row("replicas seen dormant, with a node out, open again\t%d, %d, %d", d.closed, d.nodeOut, d.opened)
+	}
 	row("healed and drained after\t%v", res.healed.Round(10*time.Millisecond))
 	for _, s := range res.nodes {
 		if s.out != "" {

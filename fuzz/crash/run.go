@@ -51,6 +51,7 @@ type run struct {
 	cluster *testbed.Cluster
 	nodes   []*node
 	net     *network // nil where there are no partitions
+	closing bool     // the nodes close the replicas of unused queues
 	fragile int      // the only node whose files are damaged
 	history *history.Recorder
 	slots   []*slot
@@ -85,6 +86,7 @@ type run struct {
 	noticed  time.Duration // time of the first violation; used by the sampler
 	said     time.Duration // time of the last progress line; used by the sampler
 	samples  []sample      // guarded by mu
+	dormancy dormancy      // used by watchDormant
 	elected  []change      // guarded by mu
 }
 
@@ -139,7 +141,13 @@ func attackAll(ctx context.Context, o options) (res *result, err error) {
 // build creates the network, the disks and the nodes, and starts the nodes.
 func (r *run) build() (err error) {
 	o := testbed.Options{Bin: r.o.bin, Dir: r.dir, Nodes: r.o.nodes, Messages: r.o.jobs} // the operator searches
-	o.Configure = r.configureRedo
+	if r.closing, err = closesReplicas(r.o.bin); err != nil {
+		return err
+	}
+	o.Configure = func(x *testbed.Node, file testbed.NodeFile) {
+		r.configureRedo(x, file)
+		r.configureClosing(file)
+	}
 	if o.AMQP, err = hasAMQP(r.o.bin); err != nil {
 		return err
 	}
@@ -199,7 +207,7 @@ func (r *run) load(ctx context.Context, plan []fault) error {
 	defer cancel()
 	// The disks of a --target cluster cannot show compression, so it gets only plain queues.
 	own := r.o.target == ""
-	r.slots = slots(r.o, own)
+	r.slots = append(slots(r.o, own), r.rareSlots()...)
 	r.began = time.Now()
 	err := concurrently(r.slots, func(s *slot) error {
 		return r.newOperator(4000+uint64(slices.Index(r.slots, s))).create(making, s)
@@ -252,6 +260,7 @@ func (r *run) load(ctx context.Context, plan []fault) error {
 			clients.Consume(&s.Slot, id)
 		}
 	}
+	r.visitRareSlots(ctx, clients)
 	var work sync.WaitGroup
 	if r.exchanges != nil {
 		r.exchanges.start(ctx, clients, &work)
@@ -275,6 +284,7 @@ func (r *run) load(ctx context.Context, plan []fault) error {
 	})
 	work.Go(func() { g.work(ctx) })
 	work.Go(func() { r.newOperator(1002).watchLosses(ctx) })
+	work.Go(func() { r.watchDormant(ctx) })
 	work.Go(func() { r.sampling(ctx, cancel) })
 	err = r.attack(ctx, plan)
 	work.Wait()

@@ -67,7 +67,7 @@ func (x *deliveries) deliver(m *message, e *Deliver) {
 // checkOrder checks the first deliveries of a session. A queue that lost unconfirmed messages reuses their offsets in a
 // higher term. A written queue with several replicas may also lose the first delivery of a message that it keeps.
 func (x *deliveries) checkOrder(m *message, e *Deliver) {
-	if e.Attempt != 1 || e.Session == "" {
+	if e.Attempt != 1 || e.Session == "" || m.delayed {
 		return
 	}
 	id := sessionPriority{e.Session, e.Priority}

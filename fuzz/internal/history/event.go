@@ -1,6 +1,8 @@
 package history
 
 import (
+	"time"
+
 	"weida/broker/client"
 	"weida/broker/wire"
 	"weida/segment"
@@ -55,6 +57,8 @@ type Publish struct {
 	// Key is the idempotency key of a message without a producer id, if it has one. No other message has the same.
 	Key  string   `json:"key,omitempty"`
 	Want Evidence `json:"want"`
+	// Delay lets later messages be delivered before this one.
+	Delay time.Duration `json:"delay,omitempty"`
 }
 
 // Answer ends a Publish.

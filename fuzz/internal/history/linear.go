@@ -184,16 +184,17 @@ func (s linearState) consume(o op) (linearState, bool) {
 	}
 	x := s.list[o.offset]
 	s.list = slices.Clone(s.list)
+	inOrder := o.attempt == 1 && !o.m.delayed
 	switch {
 	case x.out || x.m != o.m:
 		return s, false
 	case o.kind == opSettle:
 		s.list[o.offset].out = o.verb != Release
 		return s, x.attempt == o.attempt
-	case o.attempt == 1 && o.offset < s.cursor || x.attempt >= o.attempt:
+	case inOrder && o.offset < s.cursor || x.attempt >= o.attempt:
 		return s, false
 	}
-	if o.attempt == 1 {
+	if inOrder {
 		s.cursor = o.offset + 1
 	}
 	s.list[o.offset].attempt = o.attempt

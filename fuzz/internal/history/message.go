@@ -17,6 +17,7 @@ type message struct {
 
 	routed   bool // it is a copy that an exchange has made
 	priority uint8
+	delayed  bool
 
 	sends, open, refused int  // all sends, those without an answer, and those refused
 	began                Time // of the first send

@@ -67,6 +67,7 @@ func (q *queue) publish(e *Publish) publishCall {
 func (q *queue) send(e *Publish) publishCall {
 	m := q.placement.send(e)
 	if m.sends == 1 {
+		m.delayed = e.Delay > 0
 		q.ordering.add(m)
 	}
 	p := publishCall{m, e.Want.Evidence, q.admission.send(m)}

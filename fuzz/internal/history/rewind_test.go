@@ -3,6 +3,7 @@ package history
 import (
 	"slices"
 	"testing"
+	"time"
 
 	"weida/broker/wire"
 )
@@ -72,6 +73,26 @@ func TestWithdrawnMessagesComeLate(t *testing.T) {
 		}
 		if got := !slices.Contains(s.broken(), string(DeliveryOrder)); got != good {
 			t.Errorf("withdrawn at %d: in order is %v", withdrawn, got)
+		}
+	}
+}
+
+// A delay excuses the late first delivery of a message.
+func TestDelayedMessagesComeLate(t *testing.T) {
+	for delayed, good := range map[uint64]bool{0: false, 1: true} {
+		s := &script{}
+		for _, seq := range []uint64{1, 2} {
+			p := &Publish{Ref: 100 + seq, Queue: scripted, Message: sentBy("p", seq)}
+			if seq == delayed {
+				p.Delay = time.Second
+			}
+			s.note(p)
+		}
+		for _, seq := range []uint64{2, 1} {
+			s.note(&Deliver{Queue: scripted, Session: "s", Attempt: 1, Stored: Stored{seq - 1, 1, sentBy("p", seq)}})
+		}
+		if broken := s.broken(); (len(broken) == 0) != good {
+			t.Errorf("with a delay of message %d, the broken rules are %q", delayed, broken)
 		}
 	}
 }

@@ -25,7 +25,7 @@ const (
 	// skips none. It does not cover the copies that an exchange makes.
 	Order Rule = "Q5"
 	// DeliveryOrder requires that the first deliveries of each priority within a session have ascending offsets,
-	// except those that another subscription may have withdrawn.
+	// except those with a delay, and those that another subscription may have withdrawn.
 	DeliveryOrder Rule = "Q5b"
 	// Duplicates requires that each sequence of a producer id, and each idempotency key, is stored once.
 	Duplicates Rule = "Q6"

@@ -74,6 +74,7 @@ func (m *Message) Send(ctx context.Context, p *client.Producer, done func(client
 
 func (m *Message) clientMessage() client.Message {
 	out := client.Message{Bytes: m.body(), Want: m.Want.Evidence, Seq: m.Seq, Within: m.Within, IdempotencyKey: m.Key}
+	out.Delay = m.Delay
 	if m.Length > wire.InlineMax || m.number%2 == 0 { // a small body may be passed in either way
 		out.Body, out.Length = bytes.NewReader(out.Bytes), m.Length
 		out.Bytes = nil

@@ -51,7 +51,8 @@ type producer struct {
 	rng   *rand.Rand
 	id    string
 	keyed bool
-	next  uint64 // sequence
+	next  uint64               // sequence
+	delay func() time.Duration // draws the delay of a message without an id or a key; may be nil
 
 	mu   sync.Mutex
 	open []*outgoing // guarded by mu; messages that may be resent, by sequence; empty without an id or keys
@@ -151,6 +152,9 @@ func (p *producer) newMessage(stream string, gapless bool) *outgoing {
 	default:
 		o.Message = p.message(0, UniqueLength, want)
 		o.Stream, o.Gapless = stream, gapless
+		if p.delay != nil {
+			o.Delay = p.delay()
+		}
 		return o
 	}
 	p.mu.Lock()

@@ -1,0 +1,111 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"math/rand/v2"
+	"os"
+	"slices"
+	"time"
+
+	"weida/broker/cluster/dormant"
+	"weida/fuzz/internal/load"
+	"weida/fuzz/testbed"
+)
+
+// This file has the queues that are used only now and then, so that their replicas close and open under the faults.
+
+const (
+	closeIdleKey = "closeIdleAfter"
+	// visitPauseMax lets about half of the visits find their queue closed. That takes some 6 s.
+	visitPauseMax = 10 * time.Second
+	// longDelay lets a queue close before its deadline.
+	longDelay = 2*dormant.OpensAhead + 15*time.Second
+)
+
+// closesReplicas reports whether a program knows the key. A node refuses a file with an unknown one.
+func closesReplicas(bin string) (bool, error) {
+	program, err := os.ReadFile(bin)
+	return bytes.Contains(program, []byte(closeIdleKey)), err
+}
+
+func (r *run) configureClosing(file testbed.NodeFile) {
+	if r.closing {
+		file[closeIdleKey] = dormant.CrowdedCloseAfter.String()
+	}
+}
+
+func (r *run) rareSlots() []*slot {
+	if !r.closing {
+		return nil
+	}
+	most := min(3, r.o.nodes)
+	return []*slot{
+		{name: "rare", most: most, rare: true},
+		{name: "rare-delayed", most: most, rare: true, delays: true},
+		{name: "rare-wide", most: r.o.nodes, rare: true, written: r.o.withWritten()},
+	}
+}
+
+// visitRareSlots starts their clients. Every delay ends before ctx does, or within a second of that.
+func (r *run) visitRareSlots(ctx context.Context, clients *load.Generator) {
+	end, _ := ctx.Deadline()
+	delay := func(rng *rand.Rand) time.Duration {
+		if time.Until(end) > longDelay+5*time.Second && rng.IntN(4) == 0 {
+			return longDelay
+		}
+		return time.Duration(rng.IntN(2)*rng.IntN(1000)) * time.Millisecond
+	}
+	for _, s := range r.slots {
+		switch {
+		case s.delays:
+			clients.Visit(&s.Slot, load.Visits{PauseMax: visitPauseMax, Delay: delay})
+		case s.rare:
+			clients.Visit(&s.Slot, load.Visits{PauseMax: visitPauseMax})
+		}
+	}
+}
+
+// dormancy counts the changes of replicas that watchDormant has seen.
+type dormancy struct {
+	closed  int
+	nodeOut int // of closed: while a node was not usable
+	opened  int
+}
+
+// watchDormant asks each node for its replicas every second, until ctx ends. That opens none.
+func (r *run) watchDormant(ctx context.Context) {
+	type replica struct{ node, group uint64 }
+	wasDormant := make(map[replica]bool)
+	for r.closing && testbed.Sleep(ctx, time.Second) {
+		for _, s := range r.nodes {
+			if !s.usable() {
+				continue
+			}
+			asking, cancel := context.WithTimeout(ctx, time.Second)
+			facts, err := s.API.LocalGroups(asking)
+			cancel()
+			if err != nil {
+				continue // a fault has hit it meanwhile
+			}
+			nodeOut := slices.ContainsFunc(r.nodes, func(s *node) bool { return !s.usable() })
+			for _, g := range facts.Groups {
+				id := replica{facts.Node, g.ID}
+				r.dormancy.count(wasDormant[id], g.Dormant, nodeOut)
+				wasDormant[id] = g.Dormant
+			}
+		}
+	}
+}
+
+func (d *dormancy) count(was, is, nodeOut bool) {
+	switch {
+	case was && !is:
+		d.opened++
+	case is && !was:
+		d.closed++
+		if nodeOut {
+			d.nodeOut++
+		}
+	}
+}
