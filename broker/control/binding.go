@@ -198,7 +198,7 @@ func (t *exchangeTable) addBindings(e *Exchange, c *Bind, limit int, queues queu
 	if err := e.checkKeys(list); err != nil {
 		return 0, err
 	}
-	if len(fresh) > 0 && t.routes.Len()+len(fresh) > limit {
+	if len(fresh) > 0 && t.routes.Len()+t.omitted.bindings+len(fresh) > limit {
 		err = &Error{Reason: TooMany, Kind: KindExchange, Name: e.Metadata.Name, Message: fmt.Sprintf("the cluster "+
 			"would have more than its limit of %d bindings; remove some first", limit)}
 		return 0, noteHigherLimit(err, limit, BindingsMax)
@@ -247,7 +247,7 @@ func (t *exchangeTable) bindable(target routing.End, queues queueTable) (routing
 // bindingsChanged gives an exchange the version of this entry, and records the change.
 func (t *exchangeTable) bindingsChanged(e *Exchange, h *history) {
 	e.Metadata.ResourceVersion = h.index
-	e.Status.Bindings = t.routes.LenFrom(e.Metadata.UID)
+	e.Status.Bindings = t.routes.LenFrom(e.Metadata.UID) + t.omitted.fromSource
 	t.record(Modified, e, h)
 }
 

@@ -63,6 +63,9 @@ func (s *State) behind(bindings []Binding) []*Queue {
 // reviewDefaultRoutes stops the removals of the queues to which their own route from defaults leads. It names them in
 // res, so that the reconcilers put their specs into effect.
 func (s *State) reviewDefaultRoutes(queues []*Queue, res *Result) {
+	if s.isTrial {
+		return
+	}
 	var returning []*Queue
 	reached := make(map[exchangeRoute]map[uint64]bool)
 	for _, q := range queues {

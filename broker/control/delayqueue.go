@@ -81,7 +81,7 @@ func (s *State) admitDelayed(m *Mutation) *Error {
 // deleteDelayQueue deletes the queue of an exchange that a mutation has deleted.
 func (s *State) deleteDelayQueue(m *Mutation, res *Result) {
 	q := s.delayQueue(m.Name)
-	if q != nil && s.markDeleted(&Mutation{At: m.At, Drain: new(Duration(0))}, q.object()) {
+	if q != nil && !s.isTrial && s.markDeleted(&Mutation{At: m.At, Drain: new(Duration(0))}, q.object()) {
 		res.otherQueues = &[]uint64{q.Metadata.UID}
 	}
 }

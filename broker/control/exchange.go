@@ -120,7 +120,8 @@ type exchangeTable struct {
 	routes routing.Table
 	// alternateSetters are the clients that have set an alternate exchange, by the uid of its exchange.
 	alternateSetters map[uint64][]string
-	rebound          []uint64 // the targets that have gained or lost a binding in the entry that is being applied
+	rebound          []uint64  // the targets that have gained or lost a binding in the entry that is being applied
+	omitted          omissions // zero except in a trial
 }
 
 // get returns the exchange with a uid, or nil.
@@ -182,7 +183,7 @@ func (t *exchangeTable) mutate(m *Mutation, limit int, clients *ClientTable, h *
 	if e != nil {
 		meta, res.Exchange = &e.Metadata, new(*e)
 	}
-	res.Err = noteHigherLimit(m.admit(meta, len(t.byName), limit), limit, ExchangesMax)
+	res.Err = noteHigherLimit(m.admit(meta, len(t.byName)+t.omitted.exchanges, limit), limit, ExchangesMax)
 	switch {
 	case res.Err != nil:
 	case m.Verb == Delete:

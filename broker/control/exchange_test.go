@@ -368,6 +368,9 @@ func TestLimitOfBindings(t *testing.T) {
 		t.Errorf("beyond the limit: %v", res.Err)
 	}
 	mustApply(t, s, bindAs("", "x", a, a), bindAs("", "x", a))
+	mustApply(t, s, exchangeChange(Create, "y", ExchangeDirect))
+	tried, _ := s.Try(bindAs("", "y", b))
+	wantLimit(t, tried.Err, "250000 bindings")
 	wantLimit(t, applyEncoded(s, bindAs("", "x", b)).Err, "250000 bindings", "rises to 1000000")
 	mustApply(t, s, Command{Raise: &Raise{To: feature.ManyQueues}}, bindAs("", "x", b))
 }

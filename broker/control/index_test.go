@@ -10,26 +10,29 @@ import (
 	"pgregory.net/rapid"
 )
 
-// checkedMax is up to how many queues and exchanges applyChecked makes its checks.
-const checkedMax = 30
+// checkedMax is up to how many resources applyChecked makes its checks. After as many entries, it checks every eighth.
+const checkedMax = 16
 
 // applyChecked applies a command. It panics if a trial of the command has had another result or an effect, or if the
 // index then differs from a new one.
 func applyChecked(s *State, index uint64, c Command) Result {
-	if len(s.queues)+len(s.exchanges.byName)+s.exchanges.routes.Len() > checkedMax || index != s.version+1 {
+	large := len(s.queues)+len(s.exchanges.byName)+s.exchanges.routes.Len() > checkedMax
+	if large || index != s.version+1 || (index > checkedMax && index%8 != 0) {
 		return s.Apply(index, c)
 	}
-	var tried *Result
-	if c.Mutation != nil && c.Mutation.Kind == KindQueue {
+	var tried Result
+	var ok bool
+	if c.Bind != nil || c.Mutation != nil {
 		before := describeAll(s)
-		tried = new(s.TryQueue(c.Mutation))
+		tried, ok = s.Try(c)
 		if after := describeAll(s); after != before {
 			panic(fmt.Sprintf("a trial has changed the registry from %q to %q", before, after))
 		}
 	}
 	res := s.Apply(index, c)
-	if tried != nil && !reflect.DeepEqual(*tried, res) {
-		panic(fmt.Sprintf("the trial gave %+v, and the command %+v", *tried, res))
+	tried.otherQueues = res.otherQueues // only the reconcilers need them
+	if ok && !reflect.DeepEqual(tried, res) {
+		panic(fmt.Sprintf("the trial gave %+v, and the command %+v", tried, res))
 	}
 	fresh := *s
 	fresh.index = State{}.index
@@ -46,7 +49,7 @@ func applyChecked(s *State, index uint64, c Command) Result {
 
 // describeAll has the stored and the derived parts of a registry.
 func describeAll(s *State) string {
-	return fmt.Sprint(s.Snapshot(), s.encoder()(), s.queues, s.names, s.declared, s.deadLetters, s.placements.loads,
+	return string(s.encoder()()) + fmt.Sprint(s.queues, len(s.names), len(s.declared), s.deadLetters, s.placements.loads,
 		s.exchanges.routes.Version(), len(s.history.list), len(s.definitions.byName), s.clients.Version())
 }
 

@@ -41,6 +41,8 @@ func TestLimitsRiseWithTheVersion(t *testing.T) {
 	for name, create := range limitedKinds {
 		t.Run(name, func(t *testing.T) {
 			s := populated(t, feature.ManyQueues-1, 10_000, create)
+			tried, _ := s.Try(create(-1))
+			wantLimit(t, tried.Err, "limit of 10000;")
 			wantLimit(t, applyEncoded(s, create(-1)).Err, "limit of 10000;", "rises to 100000 with cluster version 12")
 			mustApply(t, s, Command{Raise: &Raise{To: feature.ManyQueues}}, create(-1))
 		})

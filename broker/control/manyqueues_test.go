@@ -143,7 +143,10 @@ func BenchmarkManyQueues(b *testing.B) {
 			c.remove(q)
 			c.settle()
 		})
-		run("try", func() { c.s.TryQueue(queueChange(Create, "tried").Mutation) })
+		run("try", func() {
+			c.s.Try(queueChange(Create, "tried"))
+			c.s.Try(bindAs("", "x", Binding{Queue: "customer-1", Key: "tried"}))
+		})
 		run("link-event", func() {
 			c.r.WakeAll()
 			c.settle()

@@ -53,7 +53,7 @@ type State struct {
 	policies    policySet
 	history     history
 
-	isTrial bool // see TryQueue; the clients and the routes must not change
+	isTrial bool // see try.go
 }
 
 type named struct {

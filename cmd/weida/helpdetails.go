@@ -130,8 +130,8 @@ var helpDetails = map[string]string{
 	"export": `
   --tokens needs the role admin.
 
-  Each exchange has keepOtherBindings, so an apply removes no binding. An exchange with more than about
-  20,000 bindings fits no manifest, and the command fails.
+  Each exchange has keepOtherBindings, so an apply removes no binding. An exchange with more than 5,000
+  bindings is repeated, with a part of them each time.
 
   The export leaves out queues that are being deleted, a queue's placement, and a connector's node,
   position, files and credentials. A connector starts when it is applied. Without --tokens, an apply

@@ -32,7 +32,7 @@ func (s *Set) write(out *bytes.Buffer, kind control.Kind) error {
 	case control.KindQueue:
 		return writeAll(out, kind, s.Queues, shorten)
 	case control.KindExchange:
-		return writeAll(out, kind, s.Exchanges, sortBindings)
+		return writeAll(out, kind, inParts(s.Exchanges), sortBindings)
 	case control.KindQueueDefaults:
 		return writeAll(out, kind, s.QueueDefaults, shortenDefaults)
 	case control.KindConnector:
@@ -45,7 +45,7 @@ func (s *Set) write(out *bytes.Buffer, kind control.Kind) error {
 func writeAll[Spec, Written any](out *bytes.Buffer, kind control.Kind, list []Resource[Spec], form func(Spec) Written,
 ) error {
 	byName := func(a, b Resource[Spec]) int { return cmp.Compare(a.Name, b.Name) }
-	for _, r := range slices.SortedFunc(slices.Values(list), byName) {
+	for _, r := range slices.SortedStableFunc(slices.Values(list), byName) {
 		encoded, err := json.Marshal(struct {
 			Kind     control.Kind     `json:"kind"`
 			Metadata control.Metadata `json:"metadata"`
@@ -112,6 +112,25 @@ func shortenDefaults(spec control.QueueDefaultsSpec) shortDefaultsSpec {
 }
 
 // sortBindings also removes repeated bindings. No bindings become nil, so that an apply removes none.
+// partBindings is how many bindings one document gets of an exchange that has too many for one.
+const partBindings = 5000
+
+// inParts repeats each exchange with many bindings, with a part of them each time. An apply joins the parts. That needs
+// KeepOtherBindings, because each part would otherwise replace those before it.
+func inParts(exchanges []Resource[ExchangeSpec]) (parts []Resource[ExchangeSpec]) {
+	for _, e := range exchanges {
+		if !e.Spec.KeepOtherBindings || len(e.Spec.Bindings) <= partBindings {
+			parts = append(parts, e)
+			continue
+		}
+		for some := range slices.Chunk(sortBindings(e.Spec).Bindings, partBindings) {
+			e.Spec.Bindings = some
+			parts = append(parts, e)
+		}
+	}
+	return parts
+}
+
 func sortBindings(spec ExchangeSpec) ExchangeSpec {
 	compare := func(a, b control.Binding) int {
 		return cmp.Or(cmp.Compare(a.Exchange, b.Exchange), cmp.Compare(a.Queue, b.Queue), cmp.Compare(a.ID(), b.ID()))

@@ -516,18 +516,23 @@ func (r *Registry) clientsLocked() []control.Client {
 }
 
 // Try returns the result that a mutation would have.
-func (r *Registry) Try(m control.Mutation) (res control.Result) {
-	if m.Kind != control.KindQueue {
-		return r.TryCommand(control.Command{Mutation: &m})
-	}
-	r.Read(func(s *control.State) { res = s.TryQueue(&m) })
-	return res
+func (r *Registry) Try(m control.Mutation) control.Result {
+	return r.TryCommand(control.Command{Mutation: &m})
 }
 
-// TryCommand is Try for any command. It applies the command to a copy of the whole state.
-func (r *Registry) TryCommand(c control.Command) control.Result {
+// TryCommand is Try for any command. If control.State.Try does not take it, it needs a copy of the whole state.
+func (r *Registry) TryCommand(c control.Command) (res control.Result) {
 	var makeCopy func() *control.State
-	r.Read(func(s *control.State) { makeCopy = s.Copier() })
+	r.Read(func(s *control.State) {
+		var tried bool
+		res, tried = s.Try(c)
+		if !tried {
+			makeCopy = s.Copier()
+		}
+	})
+	if makeCopy == nil {
+		return res
+	}
 	s := makeCopy()
 	return s.Apply(s.Version()+1, c)
 }

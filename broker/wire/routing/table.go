@@ -394,6 +394,20 @@ func (t *Table) From(exchange uint64, afterTarget End, afterKey string) iter.Seq
 	return exported(&cmp.Or(t.byUID[exchange], &noVertex).outgoing, byTarget(&afterTarget, afterKey))
 }
 
+// Between returns the bindings from an exchange, which must exist, to a target. The target's uid is ignored.
+func (t *Table) Between(exchange uint64, target End) iter.Seq[Binding] {
+	return func(yield func(Binding) bool) {
+		if b, found := t.Find(exchange, target, ""); found && !yield(b) {
+			return
+		}
+		for b := range t.From(exchange, target, "") {
+			if b.Target.Name != target.Name || b.Target.Exchange != target.Exchange || !yield(b) {
+				return
+			}
+		}
+	}
+}
+
 // To returns the bindings that lead to a queue or an exchange and that follow a source and an ID, by source and ID.
 func (t *Table) To(target uint64, afterSource, afterKey string) iter.Seq[Binding] {
 	return exported(&cmp.Or(t.byUID[target], &noVertex).incoming, bySource(afterSource, afterKey))

@@ -55,7 +55,7 @@ func presentFor(ctx context.Context, a *adminclient.Client, all []*adminclient.M
 	}
 	present := make(Present)
 	for _, kind := range []control.Kind{control.KindQueue, control.KindExchange, control.KindDefinition} {
-		items, _ := a.List(ctx, kind) // the apply gets the same error
+		items, _, _ := a.ListWith(ctx, kind, adminclient.ListOptions{Local: true}) // the apply gets the same error
 		for _, it := range items {
 			present[definitions.Place{Kind: kind, Name: it.Metadata.Name}] = it
 		}

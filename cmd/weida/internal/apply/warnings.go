@@ -71,6 +71,9 @@ func RepeatWarnings(all []*adminclient.Manifest) (warnings []string) {
 	specs := make(map[string]string)
 	for _, m := range all {
 		name := wording.Resource(m.Kind, m.Name)
+		if plain, wanted := splitBindings(m); wanted != nil && wanted.keepOthers { // its bindings replace none
+			m = plain
+		}
 		if earlier, ok := specs[name]; ok && earlier != string(m.Spec) {
 			warnings = append(warnings, name+": the input has it more than once; the later spec replaces the earlier one")
 		}
