@@ -20,6 +20,9 @@ const (
 	dormantScrubBegins = time.Minute
 	// dormantScrubPause is the least time for one log, whose cost is in opening its files.
 	dormantScrubPause = 100 * time.Millisecond
+	// Above dormantScrubMany logs it is five times as long, so that a pass over idle queues takes little of a processor.
+	// A pass over 100,000 then still ends within a day.
+	dormantScrubMany = 1000
 )
 
 // scrubDormant verifies the dormant logs until ctx ends.
@@ -31,11 +34,15 @@ func (m *Manager) scrubDormant(ctx context.Context) {
 		if len(summaries) == 0 {
 			continue
 		}
+		pause := dormantScrubPause
+		if len(summaries) > dormantScrubMany {
+			pause *= 5
+		}
 		var reading time.Duration // the time that the bytes of the pass take at the full rate
 		for _, s := range summaries {
 			took := time.Duration(m.verifyDormant(s)) * time.Second / rate
 			reading += took
-			if !wait.Sleep(ctx, max(took, dormantScrubPause)) {
+			if !wait.Sleep(ctx, max(took, pause)) {
 				return
 			}
 		}

@@ -95,7 +95,7 @@ func (o *Node) recordSummaries(before summaryStates) (_ summaryStates, idle []*e
 		case now.Sub(state.usedAt) >= closeAfter && q.Leadership().Local != nil:
 			idle = append(idle, q)
 		case state.summaryDue(now, s.Parked):
-			if summary := o.summarize(q); summary != nil {
+			if summary := o.summarize(q); summary != nil && summary.Tail != nil {
 				summaries = append(summaries, summary)
 				state.recorded = true
 				state.pause = min(2*state.pause+summaryPoll, summaryPauseMax)
@@ -167,7 +167,7 @@ func (o *Node) record(summaries []*dormant.Summary) {
 	}
 }
 
-// summarize returns nil unless the replica could be dormant now.
+// summarize returns nil unless the replica could be dormant now. Only a summary with a tail holds after a restart.
 func (o *Node) summarize(q *engine.Queue) *dormant.Summary {
 	raft := q.Group().Status() // first, so that the tail vouches for all that follows
 	idleness := q.Idleness()
@@ -204,9 +204,6 @@ func (o *Node) summarize(q *engine.Queue) *dormant.Summary {
 		s.Counts = new(o.liveOf(q, &raft))
 	}
 	s.Tail = o.c.Store.Tail(q.ID(), raft.Marks.Written)
-	if s.Tail == nil {
-		return nil
-	}
 	return s
 }
 
