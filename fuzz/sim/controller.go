@@ -54,6 +54,9 @@ func (c *controller) openSlowly() {
 	closed := c.n.between(millisecond, second)
 	c.n.schedule(closed/2, c.n.host.BeginOpening(nil))
 	c.n.schedule(closed, func() {
+		for _, uid := range sortedKeys(c.unopened) {
+			c.reconciler.Wake(uid) // wakeAll leaves out a queue without an open replica
+		}
 		c.unopened = nil
 		c.wakeAll()
 	})
