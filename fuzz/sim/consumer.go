@@ -37,9 +37,8 @@ type consumer struct {
 	ready      []*assignment   // received on stream, and not seen by a handler
 	mayRevert  bool            // a power cut could bring back an earlier subscription with the same token
 
-	// epoch rises when the consumer loses its open deliveries. The fields below it are of the current epoch.
-	epoch   uint64
-	running int           // handlers
+	// These lack the deliveries that the consumer has lost.
+	running []*assignment // that a handler has
 	held    []*assignment // that a handler has, and that have not timed out
 	pending []request     // unanswered settles and extensions, in order
 }
@@ -126,7 +125,7 @@ func (c *consumer) leave(how hangUp) {
 	c.stream, c.opened, c.ready = nil, false, nil
 	c.pending = slices.DeleteFunc(c.pending, func(r request) bool { return r.Verb == queue.Withdraw })
 	if wasOpened && !c.subscribed {
-		c.startOver()
+		c.keepOnly(nil)
 		c.token = c.drawToken()
 	}
 }
@@ -151,21 +150,29 @@ func (c *consumer) restart(how hangUp) {
 	if c.stream != nil {
 		c.leave(how)
 	}
-	c.startOver()
+	c.keepOnly(nil)
 	c.token, c.stopping, c.subscribed = c.drawToken(), false, false
 }
 
-// startOver gives up the deliveries that the handlers have.
-func (c *consumer) startOver() {
-	c.epoch++
-	c.running, c.held, c.pending = 0, nil, nil
+// keepOnly gives up the deliveries that the handlers have taken, except for the open ones. It also compares the term,
+// because a power cut can give an offset to another message.
+func (c *consumer) keepOnly(open []*assignment) {
+	lost := func(a *assignment) bool {
+		return !slices.ContainsFunc(open, func(b *assignment) bool { return a.same(b) && a.Term == b.Term })
+	}
+	c.held = slices.DeleteFunc(c.held, lost)
+	c.running = slices.Clone(c.held)
+	c.pending = slices.DeleteFunc(c.pending, func(r request) bool { return lost(r.of) })
+	if len(c.held)+len(c.pending) > 0 {
+		c.stats.rule(keptAfterCut)
+	}
 }
 
 // attach takes the answer to the first frame. open lists the deliveries of a subscription that is resumed.
 func (c *consumer) attach(e queue.Effect, subscribed bool, offer wire.Evidence, open []*assignment) {
 	kept := e.Kind == queue.Resumed && e.Delivered >= c.received // a power cut can take back the deliveries of an owner
 	if !kept {
-		c.startOver()
+		c.keepOnly(open)
 	}
 	if !kept || e.Delivered == 0 {
 		c.mayRevert = c.subscribed && offer.Replicas <= 1
@@ -257,21 +264,21 @@ func (c *consumer) timedOut(d delivery) {
 // advance starts handlers and renews the credit, or ends a consumer that has stopped.
 func (c *consumer) advance() {
 	if c.stopping {
-		if c.opened && c.running == 0 && len(c.pending) == 0 && (c.withdrawn || !c.subscribed) {
+		if c.opened && len(c.running) == 0 && len(c.pending) == 0 && (c.withdrawn || !c.subscribed) {
 			c.note("%v has stopped", c)
 			c.stats.rule(consumerStopped)
 			c.restart(streamClosed)
 		}
 		return
 	}
-	for len(c.ready) > 0 && c.running < c.handlers {
+	for len(c.ready) > 0 && len(c.running) < c.handlers {
 		a := c.ready[0]
 		c.ready, c.held = c.ready[1:], append(c.held, a)
-		c.running++
+		c.running = append(c.running, a)
 		c.check.handled(c, a)
 		c.handle(a)
 	}
-	if limit := c.received + uint64(max(c.credit-c.running-len(c.ready), 0)); c.opened && limit > c.limit {
+	if limit := c.received + uint64(max(c.credit-len(c.running)-len(c.ready), 0)); c.opened && limit > c.limit {
 		c.grant(limit)
 	}
 }

@@ -62,6 +62,7 @@ const (
 
 // The cases of withdraw and resume. Those that no list has are rare in random runs, and have a scenario.
 const (
+	keptAfterCut         rule = "resume keeps a delivery although later ones are undone"
 	resumeKeeps          rule = "resume keeps the delivery of a handler"
 	resumeWithdraws      rule = "resume withdraws a delivery that no handler has seen"
 	resumeAtOwner        rule = "resume with deliveries at an owner"

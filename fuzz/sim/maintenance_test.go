@@ -7,6 +7,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/queue"
 	"weida/broker/queue/engine"
+	"weida/broker/wire"
 	"weida/fuzz/testbed/testseed"
 	"weida/fuzz/testbed/tier"
 )
@@ -76,5 +77,31 @@ func TestDeadlinesWaitForTheNextLeader(t *testing.T) {
 		s.Run(20 * second)
 		s.Boot(2)
 		s.RunUntil("both time out", func() bool { return s.stats.rules[restAfterResume]*s.stats.rules[restOfLease] == 1 })
+	})
+}
+
+// An owner delivers before it flushes. A power cut undoes the second delivery, and leaves the first with its handler.
+func TestConsumerKeepsWhatSurvivesAPowerCut(t *testing.T) {
+	stage(t, 3, func(s *scene) {
+		s.PublishWith(func(*message) {})
+		s.Move(1)
+		handlers := 0
+		c := s.Receives("s", func(*consumer, queue.Effect) { handlers++ })
+		c.credit = 2
+		c.handlers = 2
+		s.RunUntil("a handler has the first message", func() bool { return handlers == 1 })
+		s.Run(second)
+		owner := s.node(1)
+		owner.flushTakes = minute
+		s.Run(second)
+		s.Publish(1, wire.Stored(wire.Written))
+		s.RunUntil("a handler has the second message", func() bool { return handlers == 2 })
+		s.PowerCut(1)
+		owner.flushTakes = quickFlush
+		s.Boot(1)
+		s.RunUntil("the consumer resumes", func() bool { return s.stats.rules[keptAfterCut] == 1 })
+		if s.Run(second); handlers != 2 || len(c.held) != 1 || c.held[0].Offset != 0 {
+			s.fail("H3 the consumer has had %d handlers, and holds %v", handlers, c.held)
+		}
 	})
 }

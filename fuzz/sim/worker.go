@@ -83,19 +83,20 @@ func (c *cluster) runJob(j job, timeout micros, extend func(by micros, answered 
 
 // workOn does a drawn job with a delivery.
 func (c *consumer) workOn(a *assignment) {
-	j, epoch := c.drawJob(a), c.epoch
+	j := c.drawJob(a)
+	lost := func() bool { return !slices.Contains(c.running, a) }
 	c.runJob(j, c.ackTimeout(c.g), func(by micros, answered func()) {
-		if c.epoch == epoch {
+		if !lost() {
 			c.settle(a, queue.Extend, by, answered)
 		}
 	}, func() {
 		switch {
-		case c.epoch != epoch:
+		case lost():
 		case j.crashes:
 			c.note("%v crashes", c)
 			c.restart(streamReset)
 		default:
-			c.running--
+			c.running = slices.DeleteFunc(c.running, func(b *assignment) bool { return a == b })
 			c.held = slices.DeleteFunc(c.held, a.same)
 			c.settle(a, j.verb, j.delay, nil)
 			if c.advance(); c.opened && !c.released && !c.calm && c.chance(20) { // the answer is lost
