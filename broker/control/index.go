@@ -16,6 +16,7 @@ type index struct {
 
 	exclusive           uidGroups // queues, by the name of their node
 	deadLetterExchanges uidGroups // queues, by the name of that exchange
+	setters             uidGroups // queues, by Status.SetBy
 	alternates          uidGroups // exchanges, by the name of their alternate exchange
 }
 
@@ -100,6 +101,7 @@ func (s *State) reindex(uid uint64) {
 	x.delayedExchanges.set(uid, e.Spec.Delayed)
 	x.exclusive.set(uid, q.Spec.Lifetime.Exclusive.Node)
 	x.deadLetterExchanges.set(uid, q.Spec.Delivery.DeadLetterExchange)
+	x.setters.set(uid, q.Status.SetBy)
 	x.alternates.set(uid, e.Spec.AlternateExchange)
 }
 

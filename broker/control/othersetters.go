@@ -94,9 +94,14 @@ func (s *State) StoppedBy(client string, spec *ClientSpec) (bindings []routing.B
 		}
 	}
 	var connectors []Connector
-	for _, uid := range slices.Sorted(maps.Keys(s.names)) {
+	uids := slices.Collect(maps.Keys(s.index.setters.members[client]))
+	for _, c := range s.connectors {
+		uids = append(uids, c.Metadata.UID)
+	}
+	slices.Sort(uids)
+	for _, uid := range uids {
 		switch o := s.objectOf(uid); {
-		case o.status == nil || o.status.SetBy != client || o.meta.DeletionTimestamp != 0 || s.denial(o) != "":
+		case o.status.SetBy != client || o.meta.DeletionTimestamp != 0 || s.denial(o) != "":
 		case s.setterDenial(&after, client, o) == "" || s.allowedSetter(&after, s.otherSetters[uid], o) >= 0:
 		case o.queue != nil:
 			queues = append(queues, o.queue.clone())

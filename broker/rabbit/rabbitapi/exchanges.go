@@ -35,15 +35,13 @@ func describeExchange(p place, e *control.Exchange) exchange {
 	}
 }
 
-func (r *request) storedExchange(full string) *control.Exchange {
-	all := r.o.Node.Registry().Exchanges
-	i, found := slices.BinarySearchFunc(all, full, func(e control.Exchange, name string) int {
-		return strings.Compare(e.Metadata.Name, name)
+func (r *request) storedExchange(full string) (stored *control.Exchange) {
+	r.o.Node.ReadState(func(state *control.State) {
+		if e, exists := state.Exchange(full); exists {
+			stored = &e
+		}
 	})
-	if !found {
-		return nil
-	}
-	return &all[i]
+	return stored
 }
 
 // implicitExchange describes the default exchange or a standard one, which every virtual host has without a declare.

@@ -7,6 +7,7 @@ import (
 
 	"weida/broker/admin/httpapi"
 	"weida/broker/api/status"
+	"weida/broker/control"
 	"weida/broker/rabbit/rabbitapi/accounts"
 	"weida/internal/lists"
 )
@@ -47,6 +48,13 @@ func (r *request) localHosts() *accounts.Store {
 	return r.hostsKnown
 }
 
+// definedHosts returns only the virtual hosts that have a definition. Its cost does not depend on the queues.
+func (r *request) definedHosts() *accounts.Store {
+	var reg status.Registry
+	r.o.Node.ReadState(func(state *control.State) { reg.Definitions = state.Definitions() })
+	return accounts.DryRun(reg)
+}
+
 // placeOf spells the host as its creation has, which may be with a slash at the start.
 func (r *request) placeOf(full, declaredIn string) place {
 	p := placeOf(full, declaredIn)
@@ -59,12 +67,12 @@ func (r *request) checkHost() error {
 	if err := r.catchUp(); err != nil {
 		return err
 	}
-	return accounts.DryRun(r.o.Node.Registry()).CheckHost(r.host)
+	return r.definedHosts().CheckHost(r.host)
 }
 
 // isMissingHost reports whether the virtual host in the path was not created, and has nothing.
 func (r *request) isMissingHost() bool {
-	return r.prefix != "" && !accounts.DryRun(r.o.Node.Registry()).Exists(r.prefix)
+	return !r.definedHosts().Exists(r.prefix) && !accounts.DryRun(r.o.Node.Registry()).Exists(r.prefix)
 }
 
 // locate returns false if a name is outside the virtual host in the path. A name with a slash counts as one of the

@@ -55,15 +55,13 @@ func (r *request) findQueue() (row queueRow, _ error) {
 	return row, err
 }
 
-func (r *request) storedQueue(full string) *control.Queue {
-	all := r.o.Node.Registry().Queues
-	i, found := slices.BinarySearchFunc(all, full, func(q control.Queue, name string) int {
-		return strings.Compare(q.Metadata.Name, name)
+func (r *request) storedQueue(full string) (stored *control.Queue) {
+	r.o.Node.ReadState(func(state *control.State) {
+		if q, exists := state.Queue(full); exists {
+			stored = &q
+		}
 	})
-	if !found {
-		return nil
-	}
-	return &all[i]
+	return stored
 }
 
 // find returns an error unless look finds the resource in the path. Only a current registry proves that it is absent.

@@ -30,6 +30,7 @@ import (
 // Node is what the routes need of a node. Package operations implements it.
 type Node interface {
 	Registry() status.Registry
+	ReadState(f func(*control.State))
 	CatchUp(ctx context.Context) bool
 	QueueCounts(ctx context.Context, uid uint64) (status.QueueCounts, error)
 	AllQueueCounts(ctx context.Context) map[uint64]*status.QueueCounts
