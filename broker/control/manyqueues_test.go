@@ -181,3 +181,13 @@ func benchmarkRestore(b *testing.B, snapshot []byte, queues int) {
 	b.ReportMetric(float64(len(snapshot)/queues), "snapshot-B/queue")
 	runtime.KeepAlive(s)
 }
+
+func TestFirstNodeOpensTheQueuesThatPrecedeIt(t *testing.T) {
+	n := &node{s: NewState(), now: 1_000_000_000}
+	mustApply(t, n.s, Command{Raise: &Raise{To: MaxClusterVersion}}, queueChange(Create, "q"))
+	n.start(t, Options{})
+	n.settle()
+	if q, _ := n.s.Queue("q"); q.Status.Phase != Ready {
+		t.Errorf("%+v", q.Status)
+	}
+}

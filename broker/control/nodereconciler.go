@@ -163,7 +163,7 @@ func (r *NodeReconciler) queue(t *task, q *Queue, s *State) outcome {
 	switch {
 	case row == nil:
 		t.since = 0
-		return outcome{settled: true}
+		return outcome{settled: s.nodes.len() > 0} // the entry that registers the first node places all queues
 	case c.Metadata.DeletionTimestamp != 0:
 		return r.removal(t, c, row)
 	}
