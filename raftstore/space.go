@@ -119,6 +119,9 @@ func (s *spaceReclaimer) beginPass(log *wal.Log, snap *snapshotter, now int64) b
 	if now < idleAt {
 		least = spaceBusyBytes
 	}
+	if !snap.releases.any() { // the pass frees only commands, and writes the whole state for that
+		least = max(least, snap.length)
+	}
 	s.burst = 0
 	gain := log.ReclaimableRuns(snap.releases.all)
 	listed, _ := snap.listed(gain.Live)
