@@ -22,9 +22,14 @@ func (m *Manager) ClosesIdle() bool {
 		(m.c.CloseIdleAfter > 0 || replicas >= cmp.Or(m.c.DormantFrom, dormant.ReplicasMin))
 }
 
-// CloseAfter returns how long a queue has to be unused now before its replicas close.
-func (m *Manager) CloseAfter() time.Duration {
-	if m.Queues.Len() > cmp.Or(m.c.OpenMax, dormant.OpenMax) {
+// CloseAfter returns how long a queue has to be unused now before its replicas close. requested says that a client has
+// used it since it was opened.
+func (m *Manager) CloseAfter(requested bool) time.Duration {
+	openMax := cmp.Or(m.c.OpenMax, dormant.OpenMax)
+	if !requested {
+		openMax /= dormant.UnrequestedShare
+	}
+	if m.Queues.Len() > openMax {
 		return dormant.CrowdedCloseAfter
 	}
 	return cmp.Or(m.c.CloseIdleAfter, dormant.CloseAfter)

@@ -42,11 +42,12 @@ type summaryKey struct {
 
 // summaryState is what RecordSummaries knows of one open replica.
 type summaryState struct {
-	key      summaryKey
-	since    time.Time     // when the key was first seen
-	usedAt   time.Time     // when a new key, a request or a stream was last seen
-	pause    time.Duration // how long after since a summary is due
-	recorded bool          // the file has a summary for the key
+	key       summaryKey
+	since     time.Time     // when the key was first seen
+	usedAt    time.Time     // when a new key, a request or a stream was last seen
+	pause     time.Duration // how long after since a summary is due
+	requested bool          // a request or a stream was seen
+	recorded  bool          // the file has a summary for the key
 }
 
 type summaryStates map[*engine.Queue]*summaryState
@@ -73,7 +74,7 @@ func (o *Node) recordSummaries(before summaryStates) (_ summaryStates, idle []*e
 	}
 	var cluster uint64
 	o.registry.Read(func(s *control.State) { cluster = dormant.ClusterDigest(s) })
-	now, closeAfter := time.Now(), o.cluster.CloseAfter()
+	now := time.Now()
 	states := make(summaryStates, len(before))
 	var summaries []*dormant.Summary
 	for _, q := range o.cluster.Queues.Unsorted() {
@@ -92,7 +93,7 @@ func (o *Node) recordSummaries(before summaryStates) (_ summaryStates, idle []*e
 				summaries = append(summaries, &dormant.Summary{Group: status.Group{ID: uint64(q.ID())}})
 				state.recorded = true
 			}
-		case now.Sub(state.usedAt) >= closeAfter && q.Leadership().Local != nil:
+		case now.Sub(state.usedAt) >= o.cluster.CloseAfter(state.requested) && q.Leadership().Local != nil:
 			idle = append(idle, q)
 		case state.summaryDue(now, s.Parked):
 			if summary := o.summarize(q); summary != nil && summary.Tail != nil {
@@ -107,6 +108,7 @@ func (o *Node) recordSummaries(before summaryStates) (_ summaryStates, idle []*e
 }
 
 func (s *summaryState) see(now time.Time, used bool, key summaryKey) {
+	s.requested = s.requested || used
 	if key != s.key {
 		s.key = key
 		s.since = now

@@ -19,6 +19,9 @@ const (
 	CloseAfter        = 2 * time.Minute
 	OpenMax           = 10_000
 	CrowdedCloseAfter = 2 * time.Second
+	// UnrequestedShare divides OpenMax for a replica that no client has used since it was created or opened. A node
+	// then has few open ones while all queues are created, changed or caught up.
+	UnrequestedShare = 10
 	// OpensAhead is how long before a deadline a replica opens. Thousands of queues may be due together.
 	OpensAhead = 30 * time.Second
 )
