@@ -63,7 +63,7 @@ func (t *nodeTable) describeForMoves(q *Queue, u *placement.Usage, h nodeHealth)
 		to.Nodes = append(to.Nodes, r.Number)
 		if r.Learner {
 			to.Incoming = append(to.Incoming, r.Number)
-		} else if degraded && !slices.Contains(usage.Heard, r.Number) {
+		} else if (degraded || usage.Dormant) && !slices.Contains(usage.Heard, r.Number) {
 			to.Absent = append(to.Absent, r.Number)
 		}
 	}

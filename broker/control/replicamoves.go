@@ -44,6 +44,11 @@ const (
 
 func (m *replicaMoves) isAbsent(number uint64) bool { return m.absent[number] }
 
+// repairs reports whether an absent node has replicas, and there may be a node to take them.
+func (m *replicaMoves) repairs(s *State) bool {
+	return s.nodes.len() > 3 && slices.Contains(slices.Collect(maps.Values(m.repairing)), true)
+}
+
 // work returns the next move, or when to look again.
 func (m *replicaMoves) work(t *task, s *State) outcome {
 	r := m.r
@@ -181,7 +186,7 @@ func (m *replicaMoves) plan(s *State) bool {
 	h := nodeHealth{r.rt.Reachable, r.suitable, m.isAbsent}
 	plan := s.planMoves(nil, h, s.placements.policy.Rebalancing) // the nodes are asked only if something may move
 	possible := len(plan.Moves)
-	if possible > 0 && r.o.Usage != nil {
+	if (possible > 0 || m.repairs(s)) && r.o.Usage != nil { // only the nodes know that a queue is dormant
 		u := r.o.Usage()
 		if u == nil {
 			return false

@@ -114,6 +114,9 @@ func (o *Node) factsAbout(group uint64, records []*control.Queue) status.Facts {
 	}
 	f.Latency, f.Kafka, f.Unopened = o.c.Latency.Histograms(), o.Ports.Kafka.Load(), o.cluster.Unopened()
 	f.Slow = string(o.slow.Sign())
+	if o.cluster.DormantSet.Len() > 0 {
+		f.Reached = o.reachedNodes()
+	}
 	for _, k := range records {
 		if q, s := o.cluster.ReplicaOf(k); q != nil {
 			f.Groups = append(f.Groups, o.groupOf(q))

@@ -7419,6 +7419,11 @@ components:
             type: array
             items:
               $ref: "#/components/schemas/DormantReplica"
+        reached:
+          type: array
+          items:
+            type: integer
+            format: uint64
         slow:
           type: string
         clockOffsetMs:

@@ -16,6 +16,8 @@ type Facts struct {
 	Groups []Group `json:"groups"`
 	// Dormant has the dormant replicas that Groups leaves out, in parts that are shared and never change.
 	Dormant [][]DormantReplica `json:"-"`
+	// Reached has the numbers of the nodes to which it has a link, and its own. It is left out without dormant replicas.
+	Reached []uint64 `json:"reached,omitempty"`
 	// Slow is how the node is much slower than its peers: pauses or packet_loss. It is "" if it is not.
 	Slow string `json:"slow,omitempty"`
 	// ClockOffsetMS is how far the node's wall clock is ahead of those of its peers. It is negative if it is behind.

@@ -145,9 +145,12 @@ func (c *census) usage() *placement.Usage {
 		if l.History != nil { // it usually has the backlog's bodies too
 			q.Bytes = max(q.Bytes, int64(l.History.Bytes))
 		}
-		if r := v.leader.Replication; r != nil {
+		if v.leader.Dormant {
+			q.Dormant = true
+			q.Heard = v.node.Reached
+		} else if r := v.leader.Replication; r != nil {
 			for _, f := range r.Followers {
-				if heardLately(v.leader, f) && (!v.leader.Dormant || v.on(f.Node) != nil) {
+				if heardLately(v.leader, f) {
 					q.Heard = append(q.Heard, f.Node)
 				}
 			}

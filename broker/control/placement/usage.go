@@ -25,9 +25,11 @@ func HasRoom(u *Usage, node uint64, bytes int64) bool {
 
 // QueueUsage is what the nodes report of one queue.
 type QueueUsage struct {
-	Bytes      int64    // that a new replica has to copy
-	Heard      []uint64 // the nodes whose replicas answer the leader
-	Recovering bool     // a replica may have lost unflushed entries
+	Bytes int64    // that a new replica has to copy
+	Heard []uint64 // the nodes whose replicas answer the leader
+	// Dormant says that no leader can report an absence. Heard then has the nodes that one of its replicas reaches.
+	Dormant    bool
+	Recovering bool // a replica may have lost unflushed entries
 }
 
 const (

@@ -214,11 +214,55 @@ func TestCrowdedNodeClosesWithinSeconds(t *testing.T) {
 		}))
 		c.wantClosed()
 		c.MakeQueue("third", c.spec())
+		c.store("third", client.Message{})
 		time.Sleep(10 * time.Second)
 		for i, n := range c.Nodes {
 			if open := rig.PartsOf(n).Cluster.Queues.Len(); open > 2 {
 				t.Errorf("node %d has %d open replicas", i+1, open)
 			}
+		}
+	})
+}
+
+func TestQueuesThatNobodyHasUsedCloseFirst(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		c := withIdleQueues(rig.NewCluster(t, 3, inprocess.AdminPort, leavesIdleClosed, func(c *broker.Config) {
+			testhook.Of(c).OpenMax = 2 * dormant.UnrequestedShare
+		}))
+		c.MakeQueue("unused", c.spec())
+		c.wantClosed("unused")
+	})
+}
+
+func TestReplicasOfClosedQueuesAreRepaired(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		c := idleCluster{rig.NewCluster(t, 4, inprocess.AdminPort, closesSoon)}
+		c.AwaitNewestVersion()
+		names := strings.Fields("a b c d e f g h")
+		for _, name := range names {
+			c.MakeQueue(name, control.QueueSpec{Replicas: 3})
+			c.store(name, client.Message{Bytes: []byte(name)})
+		}
+		policy := control.SetPlacement{RepairAfter: new(control.Duration(time.Minute))}
+		_, err := rig.ViewOf(c.Nodes[0]).SetPlacement(c.Ctx, policy)
+		c.Check(err)
+		time.Sleep(30 * time.Second)
+		lost := c.Nodes[3].Local().Node
+		if open := rig.PartsOf(c.Nodes[3]).Cluster.Queues.Len(); open > 0 {
+			t.Fatalf("%d replicas are open", open)
+		}
+		c.Stop(3)
+		time.Sleep(2 * time.Minute)
+		for _, name := range names {
+			if slices.ContainsFunc(c.Queue(name).Status.Placement, func(r control.Replica) bool { return r.Number == lost }) {
+				t.Errorf("%s still has a replica on the lost node", name)
+			}
+		}
+		c.wantClosed(names...)
+		for _, name := range names {
+			c.wantBodies(name, name)
 		}
 	})
 }
