@@ -61,7 +61,26 @@ func (o *Node) Health() status.Health {
 			})
 		}
 	}
+	if n := o.dormantWithoutMajority(); n > 0 {
+		h.Queues = append(h.Queues, status.Problem{
+			Object: "dormant queues", What: fmt.Sprintf("this node reaches no majority of the replicas of %d of them", n),
+			Effect: "they take no messages; confirmed messages stay if the disks keep their data",
+			Remedy: "start the other nodes, or check the network; `weida check leaderless` names the queues",
+		})
+	}
 	return h
+}
+
+// dormantWithoutMajority counts the dormant replicas for which a request could elect no leader.
+func (o *Node) dormantWithoutMajority() (count int) {
+	reached := o.reachedNodes()
+	isReached := func(node uint64) bool { return slices.Contains(reached, node) }
+	for _, part := range o.dormantParts().List {
+		if len(part.Members) > 0 && 2*lists.Count(part.Members, isReached) <= len(part.Members) {
+			count += len(part.Replicas)
+		}
+	}
+	return count
 }
 
 // Waiting implements admin.Node.

@@ -151,6 +151,7 @@ func (s *census) addDormant(v *view, reports *dormantReports) {
 		}
 	}
 	v.standIn()
+	s.dropDormantLeader(v)
 	if v.leader == nil || !v.leader.Dormant || v.leader.Live != nil {
 		return
 	}

@@ -92,3 +92,18 @@ func (v *view) standIn() {
 		v.node = first.node
 	}
 }
+
+// dropDormantLeader ignores the leader that dormant replicas remember, unless a majority of the voters answers. Open
+// replicas would have lost that leader.
+func (c *Cluster) dropDormantLeader(v *view) {
+	if there, of := c.present(v); !v.replicated || 2*there > of {
+		return
+	}
+	if v.leader != nil && v.leader.Dormant {
+		v.leader = nil
+		v.node = nil
+	}
+	if v.hint != nil && v.hint.Dormant {
+		v.hint = nil
+	}
+}

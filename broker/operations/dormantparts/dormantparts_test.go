@@ -154,7 +154,9 @@ func TestVerdicts(t *testing.T) {
 	}{
 		"none":        {fault: func(*cluster) {}},
 		"a node down": {func(c *cluster) { c.down[2] = true }, counts{status.Degraded: queues}, 0},
-		"two down":    {func(c *cluster) { c.down = map[uint64]bool{2: true, 3: true} }, counts{status.Unknown: queues}, queues},
+		"two down": {func(c *cluster) {
+			c.down = map[uint64]bool{2: true, 3: true}
+		}, counts{status.Unavailable: queues}, queues},
 		"one missing": {func(c *cluster) { c.sets[2].Remove(firstUID + 30) }, counts{status.Degraded: 1}, 0},
 		// The followers leave the counts to a leader whose node they reach.
 		"the leader's missing": {func(c *cluster) { c.sets[0].Remove(firstUID + 30) }, counts{status.Degraded: 1}, 1},
