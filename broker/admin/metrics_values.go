@@ -10,7 +10,7 @@ import (
 
 // sumsOf emits the default metrics.
 func sumsOf(o *observer, changes *changeLimits, turnedAway func() uint64, options Options) func(emit) {
-	var t tally
+	t := tally{node: options.Node}
 	return func(e emit) {
 		reg, health := o.node.Registry(), o.health()
 		v := options.Version

@@ -1,0 +1,66 @@
+package storage_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"weida/broker/api/status"
+	"weida/broker/client"
+	"weida/broker/tests/internal/rig"
+	"weida/fuzz/testbed/inprocess"
+	"weida/fuzz/testbed/relay"
+	"weida/fuzz/testbed/virtual"
+)
+
+// scrapeEntered scrapes all nodes, and returns the sum of their counters of incoming messages.
+func (c idleCluster) scrapeEntered() (sum uint64) {
+	for i := range c.Nodes {
+		var entered uint64
+		_, rest, _ := strings.Cut(c.Metrics(i), "\nweida_queues_messages_in_total ")
+		_, err := fmt.Sscan(rest, &entered)
+		c.Check(err)
+		sum += entered
+	}
+	return sum
+}
+
+func TestMessageIsCountedByOneNode(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r := inprocess.Relay(inprocess.New(t, 3, inprocess.AdminPort, closesSoon))
+		r.StartAll()
+		c := idleCluster{&rig.Cluster{Cluster: r.Cluster}}
+		want := func(messages uint64, when string) {
+			t.Helper()
+			if got := c.scrapeEntered(); got != messages {
+				t.Errorf("%s, the nodes have counted %d of %d messages", when, got, messages)
+			}
+		}
+		c.AwaitNewestVersion()
+		want(0, "without queues")
+		withIdleQueues(c.Cluster)
+		want(2, "with new queues")
+		c.MakeQueue("unscraped", c.spec())
+		c.store("unscraped", client.Message{})
+		c.wantClosed("other", "q", "unscraped")
+		r.Network.Set(relay.Faults{Cut: relay.Isolate(0, true)})
+		time.Sleep(8 * time.Second)
+		want(2, "while a follower answers for the leader")
+
+		r.Network.Set(relay.Faults{})
+		c.awaitHealthy()
+		time.Sleep(5 * time.Second)
+		before := c.scrapeEntered()
+		for i, name := range []string{"n2", "n1"} {
+			spec := c.spec()
+			spec.Placement.PreferredLeader = name
+			c.MakeQueue("q", spec)
+			c.AwaitLive("q", name+" leads", func(l status.Live) bool { return l.Leader == name })
+			want(before+uint64(i), "after a transfer to "+name)
+			c.store("q", client.Message{})
+			want(before+uint64(i)+1, "after a message for "+name)
+		}
+	})
+}
