@@ -85,7 +85,7 @@ func (s *Store) readTail(g segment.GroupID, end segment.Position) []byte {
 		return nil
 	}
 	i := slices.IndexFunc(m.Segments, func(info format.SegmentInfo) bool { return info.Number == end.Segment })
-	if i < 0 {
+	if i < 0 || !s.hasFiles(dir, m.Snapshots, m.Segments[:i]) {
 		return nil
 	}
 	covered := s.readLastTrailer(g, &m.Segments[i], end.Pos)
@@ -103,6 +103,22 @@ func (s *Store) readTail(g segment.GroupID, end segment.Position) []byte {
 	digest := segment.DigestOf(covered)
 	tail := binary.LittleEndian.AppendUint64(nil, uint64(end.Segment))
 	return append(binary.LittleEndian.AppendUint64(tail, uint64(end.Pos)), digest[:]...)
+}
+
+// hasFiles reports whether a directory has the files of some snapshots and segments. It reads none of them.
+func (s *Store) hasFiles(dir string, snapshots []format.SnapshotInfo, segments []format.SegmentInfo) bool {
+	opens := func(name string) bool {
+		f, err := s.fs.Open(filepath.Join(dir, name), fsync.ReadOnly)
+		return err == nil && f.Close() == nil
+	}
+	for _, info := range snapshots {
+		if !opens(format.SnapshotName(info.Mark.Index)) {
+			return false
+		}
+	}
+	return !slices.ContainsFunc(segments, func(info format.SegmentInfo) bool {
+		return !opens(format.SegmentName(info.Number))
+	})
 }
 
 // readLastTrailer returns the bytes before a position of a segment, or nil if a record follows them.

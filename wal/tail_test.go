@@ -91,3 +91,21 @@ func TestLogThatEndsWithAnEmptySegmentHasATail(t *testing.T) {
 		}
 	}
 }
+
+func TestTailDoesNotHoldWithoutAnEarlierSegment(t *testing.T) {
+	disk := memfs.New()
+	p := openNoted(t, disk)
+	p.log.Roll()
+	must(t, p.jobs())
+	must(t, p.append(&Append{Entries: []segment.Entry{{Term: 1, Index: 4}}}))
+	must(t, p.flush())
+	must(t, p.jobs())
+	tail := p.store.Tail(testGroup, 4)
+	if !p.store.HasTail(testGroup, tail) {
+		t.Fatal("the log has no tail")
+	}
+	must(t, disk.Remove(filepath.Join(testGroupDir, format.SegmentName(1))))
+	if p.store.HasTail(testGroup, tail) {
+		t.Error("the tail holds without the first segment")
+	}
+}
