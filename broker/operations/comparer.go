@@ -23,13 +23,62 @@ const (
 	compareMax     = 5000
 	// closeTries is how often a leader asks a follower to close, before it opens again itself.
 	closeTries = 10
+	// A node notes every awakeEvery that it runs. A gap of pauseMin is a pause of its process.
+	awakeEvery = 250 * time.Millisecond
+	pauseMin   = time.Second
 )
+
+// contact is a time in which a node has missed no announcement of another: their link was up, and it has not paused.
+type contact struct {
+	epoch  uint64 // of the link
+	pauses uint64 // of this node, before that time
+}
 
 // comparedNodes records with which nodes all summaries have been compared.
 type comparedNodes struct {
 	mu     sync.Mutex
-	epochs map[uint64]uint64   // guarded by mu; the epoch of the link to each such node; nil before CompareSummaries
+	during map[uint64]contact  // guarded by mu; when that was for each such node; nil before CompareSummaries
 	opened map[uint64][]uint64 // guarded by mu; for each node with a comparer, the uids that it has yet to take
+	awake  time.Time           // guarded by mu; when this node was last known to run
+	pauses uint64              // guarded by mu
+}
+
+// countPauses notes that the node runs, and returns how often it has paused. The first caller after a pause finds it,
+// so a request that has waited for the node need not come after a timer.
+func (c *comparedNodes) countPauses() uint64 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	now := time.Now()
+	if now.Sub(c.awake) >= pauseMin {
+		c.pauses++
+	}
+	c.awake = now
+	return c.pauses
+}
+
+// stayAwake keeps an idle node from counting as paused, until ctx ends.
+func (c *comparedNodes) stayAwake(ctx context.Context) {
+	for wait.Sleep(ctx, awakeEvery) {
+		c.countPauses()
+	}
+}
+
+// contactNow returns the present contact over a link with an epoch.
+func (c *comparedNodes) contactNow(epoch uint64) contact { return contact{epoch, c.countPauses()} }
+
+// record notes the end of a comparison that has begun during a contact.
+func (c *comparedNodes) record(node uint64, during contact) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.during[node] = during
+}
+
+// holds reports whether the last comparison with a node is from the present contact.
+func (c *comparedNodes) holds(node, epoch uint64) bool {
+	now := c.contactNow(epoch)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.during[node] == now
 }
 
 // ReplicaOpened implements cluster.Config.Opened.
@@ -53,29 +102,28 @@ func (c *comparedNodes) takeOpened(node uint64) []uint64 {
 func (c *comparedNodes) forget(node uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	delete(c.epochs, node)
+	delete(c.during, node)
 	delete(c.opened, node)
 }
 
 func (c *comparedNodes) begun() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.epochs != nil
+	return c.during != nil
 }
 
 // vouches reports whether this node reaches another, and has compared its summaries with it since their link came up.
+// A pause of this node also requires a new comparison, because the others may have gone on meanwhile.
 func (o *Node) vouches(node uint64) bool {
 	epoch, up := o.c.Host.Epoch(raftstore.NodeID(node))
-	o.compared.mu.Lock()
-	defer o.compared.mu.Unlock()
-	return up && o.compared.epochs[node] == epoch
+	return up && o.compared.holds(node, epoch)
 }
 
 // CompareSummaries runs until ctx ends. Call it after the queues are opened.
 func (o *Node) CompareSummaries(ctx context.Context) {
 	members := o.others()
 	o.compared.mu.Lock()
-	o.compared.epochs = make(map[uint64]uint64)
+	o.compared.during = make(map[uint64]contact)
 	o.compared.opened = make(map[uint64][]uint64)
 	for _, node := range members {
 		o.compared.opened[node.Number()] = nil
@@ -83,6 +131,9 @@ func (o *Node) CompareSummaries(ctx context.Context) {
 	o.compared.mu.Unlock()
 	var comparers sync.WaitGroup
 	defer comparers.Wait()
+	if o.cluster.Peers != nil {
+		comparers.Go(func() { o.compared.stayAwake(ctx) })
+	}
 	started := make(map[uint64]bool)
 	for running := o.cluster.Peers != nil; running; running = wait.Sleep(ctx, 10*compareEvery) {
 		for _, n := range o.others() {
@@ -98,7 +149,7 @@ func (o *Node) CompareSummaries(ctx context.Context) {
 type comparer struct {
 	o       *Node
 	node    uint64
-	epoch   uint64                   // of the link
+	contact contact
 	cursor  dormant.Cursor           // in this node's dormant replicas
 	pending map[*dormant.Summary]int // how often each was compared without a result
 	opened  []uint64                 // the uids of the replicas that have yet to be announced
@@ -110,7 +161,7 @@ func (c *comparer) run(ctx context.Context) {
 	for member := true; member; {
 		c.opened = append(c.opened, c.o.compared.takeOpened(c.node)...)
 		if epoch, up := c.o.c.Host.Epoch(raftstore.NodeID(c.node)); up {
-			c.collect(epoch)
+			c.collect(c.o.compared.contactNow(epoch))
 			c.announce(ctx)
 			c.compare(ctx)
 		} else {
@@ -121,10 +172,10 @@ func (c *comparer) run(ctx context.Context) {
 	}
 }
 
-// collect adds the replicas that have become dormant, or all if the link is a new one.
-func (c *comparer) collect(epoch uint64) {
-	if epoch != c.epoch {
-		c.epoch = epoch
+// collect adds the replicas that have become dormant, or all if the contact is a new one.
+func (c *comparer) collect(now contact) {
+	if now != c.contact {
+		c.contact = now
 		c.cursor = 0
 		c.pending = nil
 	}
@@ -187,9 +238,7 @@ func (c *comparer) compare(ctx context.Context) {
 		}
 		c.settle(batch, reply)
 	}
-	c.o.compared.mu.Lock()
-	defer c.o.compared.mu.Unlock()
-	c.o.compared.epochs[c.node] = c.epoch
+	c.o.compared.record(c.node, c.contact)
 }
 
 func (c *comparer) settle(batch []*dormant.Summary, reply *comparison) {

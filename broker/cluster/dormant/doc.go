@@ -37,7 +37,7 @@
 //   - damage, which a scrub of the closed log finds: Only an open replica is repaired.
 //
 // A node that is down opens nothing: the first request elects among the others. A summary gives counts only once it has
-// been compared with a majority of its members.
+// been compared with a majority of its members. A node whose process has paused compares all summaries again.
 //
 // The first request opens one replica, whose pre-vote opens the others. A node keeps that pre-vote until its replica is
 // open, so the request waits for no timer. Openings for which no client waits slow down while too many replicas are
