@@ -287,6 +287,16 @@ func (h *Host) drive(done <-chan struct{}) {
 	}
 }
 
+// openGroupOf returns nil unless a group is open.
+func (h *Host) openGroupOf(id GroupID) *groupBase {
+	h.mu.RLock()
+	defer h.mu.RUnlock()
+	if m := h.groups[id]; m != nil {
+		return m.common()
+	}
+	return nil
+}
+
 // openGroups returns the open groups, sorted by ID.
 func (h *Host) openGroups() (list []*groupBase) {
 	h.mu.RLock()

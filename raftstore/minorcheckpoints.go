@@ -18,8 +18,8 @@ const (
 
 // minorCheckpoints limits the rate of one shard's minor checkpoints.
 type minorCheckpoints struct {
-	paidOff int64        // tick at which the earlier ones no longer count against the burst
-	waiting []*groupBase // the longest first
+	paidOff int64     // tick at which the earlier ones no longer count against the burst
+	waiting []GroupID // the longest first; a group that stops meanwhile must not stay in memory
 }
 
 func (c *minorCheckpoints) allowed(now int64) bool {
@@ -33,7 +33,7 @@ func (g *groupBase) scheduleCheckpoint() {
 		if !minor.allowed(now) {
 			if !c.waitsForTurn {
 				c.waitsForTurn = true
-				minor.waiting = append(minor.waiting, g)
+				minor.waiting = append(minor.waiting, g.id)
 			}
 			return
 		}
@@ -43,10 +43,13 @@ func (g *groupBase) scheduleCheckpoint() {
 }
 
 // resume schedules the checkpoints whose turn has come.
-func (c *minorCheckpoints) resume(now int64) {
+func (c *minorCheckpoints) resume(h *Host, now int64) {
 	for len(c.waiting) > 0 && c.allowed(now) {
-		g := c.waiting[0]
+		g := h.openGroupOf(c.waiting[0])
 		c.waiting = dropFirst(c.waiting)
+		if g == nil || !g.tasks.checkpoint.waitsForTurn {
+			continue
+		}
 		g.tasks.checkpoint.waitsForTurn = false
 		if g.state.running() && g.log.CheckpointDue() {
 			g.scheduleCheckpoint()

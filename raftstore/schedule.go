@@ -108,6 +108,7 @@ func (m *groupHandle) leave() {
 	}
 	s, last := m.shard, len(m.shard.members)-1
 	s.parks.remove(&m.group.common().parking)
+	s.timers.remove(m)
 	s.members[m.place] = s.members[last]
 	s.members[m.place].place = m.place
 	s.members[last] = nil
@@ -181,7 +182,7 @@ func (w *waitLists) resume(h *Host, ticked, flushed bool) {
 		return st.inShortage
 	})
 	if ticked {
-		w.minor.resume(h.clock.Load())
+		w.minor.resume(h, h.clock.Load())
 	}
 	for size := range snapshotSizes {
 		w.resumeSnapshot(h, size)

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 
 	"weida/fsync"
+	"weida/internal/lists"
 	"weida/wal"
 )
 
@@ -29,13 +30,20 @@ type scrubber struct {
 	before  uint64 // bytes when the last pass began
 	turn    int64  // bytes read in the turn of left[0]
 	inPass  bool
-	left    []*groupBase              // groups left in this pass; the first is being read
-	scrub   *wal.Scrub                // of left[0]; owned by the worker while it runs
-	paused  map[*groupBase]*wal.Scrub // of the groups in left that have had a turn
+	// left has the groups that are left in this pass; the first is being read. One that stops must not stay in memory.
+	left    []GroupID
+	current scrubTurn             // of left[0], once it has begun; owned by the worker while it runs
+	paused  map[GroupID]scrubTurn // of the groups in left that have had a turn
 	bytes   uint64
 	passes  uint64
 	ended   int64 // tick at which the last whole pass ended
 	closed  bool
+}
+
+// scrubTurn is a scrub that has begun, and its group.
+type scrubTurn struct {
+	group *groupBase
+	scrub *wal.Scrub
 }
 
 const (
@@ -81,7 +89,7 @@ type ScrubStats struct {
 func (s *scrubber) init(h *Host) {
 	s.host, s.perTick = h, max(h.o.ScrubBytes/ticksPerSecond, 1)
 	s.every = int64(cmp.Or(h.o.ScrubEvery, ScrubEveryDefault))
-	s.begins, s.paused = min(s.every, scrubBeginsTicks), map[*groupBase]*wal.Scrub{}
+	s.begins, s.paused = min(s.every, scrubBeginsTicks), map[GroupID]scrubTurn{}
 }
 
 // tick grants one tick's bytes, and starts a worker if a pass is running or due. saturated says that the
@@ -108,7 +116,7 @@ func (s *scrubber) beginLocked() bool {
 	if s.now < s.begins {
 		return false
 	}
-	s.left = s.host.openGroups()
+	s.left = lists.Map(s.host.openGroups(), func(g *groupBase) GroupID { return g.id })
 	s.inPass = len(s.left) > 0
 	s.before, s.begins = s.bytes, s.now+s.every
 	return s.inPass
@@ -123,21 +131,22 @@ func (s *scrubber) run() {
 			s.mu.Unlock()
 			return
 		}
-		o, credit := s.left[0], s.credit
-		if s.scrub == nil {
-			s.scrub = s.paused[o]
-			delete(s.paused, o)
+		if !s.beginTurnLocked() {
+			s.left = s.left[1:]
+			s.mu.Unlock()
+			continue
 		}
+		o, credit := s.current.group, s.credit
 		s.mu.Unlock()
-		if s.scrub == nil {
+		if s.current.scrub == nil {
 			o.repairs.mu.Lock()
 			o.repairs.scrub.pass++
 			o.repairs.mu.Unlock()
-			s.scrub = o.log.NewScrub(o.repairs.reportDamage)
+			s.current.scrub = o.log.NewScrub(o.repairs.reportDamage)
 		}
-		n, done, err := s.scrub.Step(credit)
+		n, done, err := s.current.scrub.Step(credit)
 		if err != nil {
-			s.scrub.Close()
+			s.current.scrub.Close()
 			if !errors.Is(err, fsync.ErrClosed) {
 				s.host.o.Event(Event{Kind: JobFailed, Group: o.id, Err: err})
 			}
@@ -149,6 +158,16 @@ func (s *scrubber) run() {
 	}
 }
 
+// beginTurnLocked makes the first group that is left the current one. It returns false if that has stopped.
+func (s *scrubber) beginTurnLocked() bool {
+	if id := s.left[0]; s.current.group == nil {
+		s.current = s.paused[id]
+		delete(s.paused, id)
+		s.current.group = cmp.Or(s.current.group, s.host.openGroupOf(id))
+	}
+	return s.current.group != nil
+}
+
 // read accounts for n bytes read in a group. over means that the group's scrub has ended, and whole that it succeeded.
 func (s *scrubber) read(o *groupBase, n int64, whole, over bool) {
 	s.mu.Lock()
@@ -158,11 +177,12 @@ func (s *scrubber) read(o *groupBase, n int64, whole, over bool) {
 	s.turn += n
 	yields := !over && s.turn/s.perTick >= scrubTurnTicks && len(s.paused) < scrubPausedMax
 	if yields {
-		s.paused[o], s.left = s.scrub, append(s.left, o)
+		s.paused[o.id] = s.current
+		s.left = append(s.left, o.id)
 	}
 	if over || yields {
-		s.scrub, s.turn = nil, 0
-		s.left[0] = nil
+		s.current = scrubTurn{}
+		s.turn = 0
 		s.left = s.left[1:]
 	}
 	s.mu.Unlock()
@@ -180,13 +200,13 @@ func (s *scrubber) read(o *groupBase, n int64, whole, over bool) {
 // stopLocked records that the worker has stopped, and ends the pass if no group is left.
 func (s *scrubber) stopLocked() {
 	s.running = false
-	if s.closed && s.scrub != nil {
-		s.scrub.Close()
-		s.scrub = nil
+	if s.closed && s.current.scrub != nil {
+		s.current.scrub.Close()
+		s.current = scrubTurn{}
 	}
 	if s.closed {
-		for _, scrub := range s.paused {
-			scrub.Close()
+		for _, turn := range s.paused {
+			turn.scrub.Close()
 		}
 	}
 	if s.inPass && len(s.left) == 0 {
@@ -211,10 +231,7 @@ func (s *scrubber) close() {
 
 // ScrubSoon makes the scrubber read an open group next, however far the next pass is.
 func (h *Host) ScrubSoon(g GroupID) {
-	h.mu.RLock()
-	m := h.groups[g]
-	h.mu.RUnlock()
-	if m == nil {
+	if h.openGroupOf(g) == nil {
 		return
 	}
 	s := &h.scrub
@@ -224,11 +241,15 @@ func (h *Host) ScrubSoon(g GroupID) {
 		s.begins = s.now
 		s.beginLocked()
 	}
-	if i := slices.Index(s.left, m.common()); i != 0 && s.inPass {
+	i := slices.Index(s.left, g)
+	if i == 0 && s.current.group != nil && s.current.group != h.openGroupOf(g) {
+		i = -1 // the scrubber is still at the group's earlier opening
+	}
+	if i != 0 && s.inPass {
 		if i > 0 {
 			s.left = slices.Delete(s.left, i, i+1)
 		}
-		s.left = slices.Insert(s.left, min(1, len(s.left)), m.common()) // a worker may be reading the first
+		s.left = slices.Insert(s.left, min(1, len(s.left)), g) // a worker may be reading the first
 	}
 }
 

@@ -56,6 +56,7 @@ type Log struct {
 	recovered      Recovery
 	work           *work // handed out by Job and not yet applied
 	poisonReported bool
+	onClose        func()      // nil unless the store lists the log
 	closedCleanly  atomic.Bool // Close flushed and promised everything
 }
 
@@ -260,6 +261,9 @@ func (l *Log) Close() error {
 	l.closedCleanly.Store(flushes && err == nil) // first: the store reads it as soon as the log counts as closed
 	l.releaseCommitSlot()
 	l.segs.close()
+	if l.onClose != nil {
+		l.onClose()
+	}
 	if err != nil {
 		return fmt.Errorf("wal: close group %d: %w", uint64(l.group), err)
 	}

@@ -271,6 +271,7 @@ func (s *Store) OpenLogFrom(g segment.GroupID, o *Origin) (*Log, error) {
 		return nil, fmt.Errorf("wal: open group %d: %w", uint64(g), err)
 	}
 	s.logs[g] = l
+	l.onClose = func() { s.forgetClosed(l) }
 	s.held[g] = true // until it is closed cleanly
 	delete(s.broken, g)
 	return l, nil
@@ -291,6 +292,15 @@ func (s *Store) reserve(g segment.GroupID) (known bool, err error) {
 	}
 	s.logs[g] = nil
 	return s.known[g], nil
+}
+
+// forgetClosed frees the memory of a log that was closed cleanly, and of whatever its wakers refer to.
+func (s *Store) forgetClosed(l *Log) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.closed && s.logs[l.group] == l && l.closedCleanly.Load() {
+		s.settleLocked(l.group, l)
+	}
 }
 
 // settleLocked forgets a closed log and notes whether it was closed cleanly.

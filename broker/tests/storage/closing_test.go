@@ -3,17 +3,20 @@ package storage_test
 import (
 	"fmt"
 	"math/rand/v2"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
 	"testing"
 	"time"
+	"weak"
 
 	"weida/broker"
 	"weida/broker/api/status"
 	"weida/broker/client"
 	"weida/broker/cluster/dormant"
 	"weida/broker/control"
+	"weida/broker/queue/engine"
 	"weida/broker/tests/internal/rig"
 	"weida/broker/tests/testhook"
 	"weida/broker/wire"
@@ -81,6 +84,36 @@ func TestUnusedQueuesCloseAndOpenAgain(t *testing.T) {
 		c.startAll()
 		c.wantDormant("other", "q")
 		c.wantBodies("q", want...)
+	})
+}
+
+// The scrubber has begun a pass over all logs.
+func TestClosedReplicasLeaveTheMemory(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		c := idleCluster{rig.NewCluster(t, 3, inprocess.AdminPort, closesSoon, func(c *broker.Config) {
+			c.ScrubBytes = 10
+			c.ScrubEvery = time.Second
+		})}
+		c.AwaitNewestVersion()
+		var replicas []weak.Pointer[engine.Queue]
+		names := strings.Fields("a b c d e f")
+		for _, name := range names {
+			c.MakeQueue(name, c.spec())
+		}
+		time.Sleep(2 * time.Second)
+		for _, name := range names {
+			c.store(name, client.Message{})
+			for _, n := range c.Nodes {
+				replicas = append(replicas, weak.Make(rig.ReplicaOf(n, name)))
+			}
+		}
+		c.wantClosed(names...)
+		runtime.GC()
+		kept := slices.DeleteFunc(replicas, func(p weak.Pointer[engine.Queue]) bool { return p.Value() == nil })
+		if len(kept) > len(c.Nodes) { // each scrubber may be reading one
+			t.Errorf("%d closed replicas are still in memory", len(kept))
+		}
 	})
 }
 
