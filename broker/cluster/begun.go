@@ -23,6 +23,9 @@ import (
 // A digest follows.
 const begunFile = "begun"
 
+// begunFew is the number of entries up to which each write drops the obsolete ones.
+const begunFew = 100
+
 type replicaKey struct{ group, replica uint64 }
 
 // begunSet is the content of begunFile. Any goroutine may call it.
@@ -39,6 +42,7 @@ type begunSet struct {
 
 	writing slowlock.Mutex
 	written uint64 // guarded by writing; the value of changes that the file reflects
+	kept    int    // guarded by writing; how many entries were left when the obsolete ones were last dropped
 }
 
 func (b *begunSet) load(dir datadir.Dir) error {
@@ -73,7 +77,7 @@ func (b *begunSet) rewrite(newest raftstore.ReplicaID) error {
 	if !damaged {
 		return nil
 	}
-	data, _ := b.encode(func(uint64, uint64) bool { return false })
+	data, _ := b.encode(nil)
 	return b.dir.Write(begunFile, data)
 }
 
@@ -87,7 +91,7 @@ func (b *begunSet) has(group raftstore.GroupID, id, newest raftstore.ReplicaID) 
 	return id <= b.floor || b.set[replicaKey{uint64(group), uint64(id)}]
 }
 
-// add lists a replica durably, unless it already counts as listed. The write drops the obsolete entries. Concurrent
+// add lists a replica durably, unless it already counts as listed. The write may drop the obsolete entries. Concurrent
 // calls share a write.
 func (b *begunSet) add(group raftstore.GroupID, id raftstore.ReplicaID, obsolete func(group, id uint64) bool) error {
 	key := replicaKey{uint64(group), uint64(id)}
@@ -103,7 +107,13 @@ func (b *begunSet) add(group raftstore.GroupID, id raftstore.ReplicaID, obsolete
 	b.writing.Lock()
 	defer b.writing.Unlock()
 	if b.written < change {
+		if b.kept > begunFew && b.count() < b.kept*5/4 { // each look at an entry takes the lock of the registry
+			obsolete = nil
+		}
 		data, changes := b.encode(obsolete)
+		if obsolete != nil {
+			b.kept = b.count()
+		}
 		if err := b.dir.Write(begunFile, data); err != nil {
 			return err
 		}
@@ -115,7 +125,14 @@ func (b *begunSet) add(group raftstore.GroupID, id raftstore.ReplicaID, obsolete
 	return nil
 }
 
-// encode drops the obsolete entries and returns the file's content. It calls obsolete without holding mu.
+func (b *begunSet) count() int {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return len(b.set)
+}
+
+// encode drops the obsolete entries and returns the file's content. It calls obsolete, which may be nil, without
+// holding mu.
 func (b *begunSet) encode(obsolete func(group, id uint64) bool) (data []byte, changes uint64) {
 	b.mu.Lock()
 	keys, changes := slices.SortedFunc(maps.Keys(b.set), func(x, y replicaKey) int {
@@ -124,7 +141,7 @@ func (b *begunSet) encode(obsolete func(group, id uint64) bool) (data []byte, ch
 	data = binary.BigEndian.AppendUint64(nil, uint64(b.floor))
 	b.mu.Unlock()
 	for _, key := range keys {
-		if obsolete(key.group, key.replica) {
+		if obsolete != nil && obsolete(key.group, key.replica) {
 			b.mu.Lock()
 			delete(b.set, key)
 			b.mu.Unlock()
