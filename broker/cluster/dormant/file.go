@@ -1,12 +1,15 @@
 package dormant
 
 import (
+	"bufio"
 	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"maps"
+	"math"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -37,29 +40,37 @@ type File struct {
 func (f *File) Load() (map[uint64]*Summary, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	lines, err := f.read()
-	summaries := make(map[uint64]*Summary, len(lines))
-	for uid, line := range lines {
-		_, text, _ := parseLine(line)
+	summaries := make(map[uint64]*Summary)
+	err := f.read(func(uid uint64, text []byte) {
 		if s := new(Summary); json.Unmarshal(text, s) == nil {
 			summaries[uid] = s
 		}
-	}
+	})
 	return summaries, err
 }
 
-// read returns the last intact line of each queue.
-func (f *File) read() (map[uint64][]byte, error) {
-	data, err := f.Dir.Read(FileName)
-	lines := make(map[uint64][]byte)
+// read yields the intact lines in their order. The file has a kilobyte for each replica, so it is not read at once.
+func (f *File) read(yield func(uid uint64, text []byte)) error {
 	f.lines = 0
-	for line := range bytes.Lines(data) {
+	file, err := f.Dir.FS.Open(filepath.Join(f.Dir.Path, FileName), fsync.ReadOnly)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	r := bufio.NewReaderSize(io.NewSectionReader(file, 0, math.MaxInt64), 1<<20)
+	for {
+		line, err := r.ReadBytes('\n')
+		if errors.Is(err, io.EOF) {
+			return file.Close()
+		} else if err != nil {
+			return errors.Join(err, file.Close())
+		}
 		f.lines++
-		if uid, _, ok := parseLine(line); ok {
-			lines[uid] = line
+		if uid, text, ok := parseLine(line); ok {
+			yield(uid, text)
 		}
 	}
-	return lines, err
 }
 
 func appendLine(b []byte, uid uint64, text []byte) []byte {
@@ -113,7 +124,9 @@ func (f *File) Compact(replicas int, exists func(uid uint64) bool) error {
 	if f.lines <= 2*replicas+spareLines {
 		return nil
 	}
-	lines, _ := f.read() // a file that cannot be read is replaced
+	lines := make(map[uint64][]byte)
+	// What cannot be read is left out.
+	_ = f.read(func(uid uint64, text []byte) { lines[uid] = appendLine(nil, uid, bytes.TrimSpace(text)) })
 	maps.DeleteFunc(lines, func(uid uint64, _ []byte) bool { return !exists(uid) })
 	err := f.Dir.Write(FileName, bytes.Join(slices.Collect(maps.Values(lines)), nil))
 	if err == nil {

@@ -4,6 +4,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"weida/broker/api/status"
@@ -59,5 +60,18 @@ func TestCompactKeepsTheLastLinesOfExistingQueues(t *testing.T) {
 	got, err := f.Load()
 	if err != nil || f.lines != 1 || got[7].Version != spareLines-1 {
 		t.Errorf("%d lines have %v, %v", f.lines, got, err)
+	}
+}
+
+// The summaries of 100,000 replicas are larger than any other of the node's own files may be.
+func TestLargeFileIsRead(t *testing.T) {
+	f, _ := newFile(t)
+	name := strings.Repeat("q", 1<<20)
+	for uid := range uint64(70) {
+		check(t, f.Add([]*Summary{{Group: status.Group{ID: uid, Queue: name}}}))
+	}
+	summaries, err := f.Load()
+	if err != nil || len(summaries) != 70 {
+		t.Errorf("the file has %d of 70 summaries: %v", len(summaries), err)
 	}
 }
