@@ -12,10 +12,6 @@ import (
 	"weida/raftstore"
 )
 
-// crowdedPause precedes each opening for which no client waits, while many wait and the node has too many open
-// replicas. Idle ones close meanwhile, so a change of all queues needs no memory for all.
-const crowdedPause = 250 * time.Millisecond
-
 // closedReplicas has this node's replicas that are closed although nothing is wrong with them, and opens each when it is
 // asked for. They are those of the node's start, and the dormant ones.
 //
@@ -24,7 +20,6 @@ const crowdedPause = 250 * time.Millisecond
 type closedReplicas struct {
 	replicas *Replicas
 	opened   func(uid uint64) // is called when a replica is no longer listed
-	crowd    int              // how many open replicas are too many
 	workers  int              // for each asker
 
 	awaited sync.WaitGroup // counts the replicas for which the start waits
@@ -36,24 +31,6 @@ type closedReplicas struct {
 	unopened int                       // guarded by mu; counts the replicas with fromStart
 	lines    [askerKinds]line          // guarded by mu
 	running  bool                      // guarded by mu; allow was called, and stop was not
-}
-
-// asker is a kind of request for a replica. Each has workers of its own, so that long recoveries in one delay no other.
-type asker uint8
-
-const (
-	byClient asker = iota
-	byPeer
-	byDeadline
-	byRegistry // a change of the queue's record
-	inBackground
-	askerKinds
-)
-
-// line has the requests of one asker, oldest first.
-type line struct {
-	uids    []uint64
-	workers int
 }
 
 type closedReplica struct {
@@ -68,9 +45,9 @@ type closedReplica struct {
 	past     *engine.Past   // is set when it has stopped
 }
 
-func newClosedReplicas(r *Replicas, crowd int, opened func(uid uint64)) *closedReplicas {
+func newClosedReplicas(r *Replicas, opened func(uid uint64)) *closedReplicas {
 	return &closedReplicas{
-		replicas: r, opened: opened, crowd: crowd, byUID: make(map[uint64]*closedReplica),
+		replicas: r, opened: opened, byUID: make(map[uint64]*closedReplica),
 		workers: 16 * runtime.GOMAXPROCS(0), // opening a log waits for reads of the disk
 	}
 }
@@ -99,9 +76,6 @@ func (c *closedReplica) stopTimer() {
 		c.deadline.Stop()
 	}
 }
-
-// crowded reports whether the node has too many open replicas.
-func (s *closedReplicas) crowded() bool { return s.replicas.queues.Len() >= s.crowd }
 
 // addDormant lists a replica that is about to stop. The caller passes the result to stopped.
 func (s *closedReplicas) addDormant(summary *dormant.Summary, untilDue time.Duration) *closedReplica {
@@ -134,55 +108,6 @@ func (s *closedReplicas) withdraw(summary *dormant.Summary) {
 		s.dormant.Remove(uid)
 		s.askLocked(uid, inBackground)
 	}
-}
-
-// ask has a replica opened, and reports whether it is listed. It does not block.
-func (s *closedReplicas) ask(uid uint64, kind asker) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.askLocked(uid, kind)
-}
-
-func (s *closedReplicas) askLocked(uid uint64, kind asker) bool {
-	c, l := s.byUID[uid], &s.lines[kind]
-	if c == nil || !s.running || c.begun || c.asked[kind] {
-		return c != nil
-	}
-	c.asked[kind] = true
-	l.uids = append(l.uids, uid)
-	if l.workers < s.workers {
-		l.workers++
-		go s.work(kind)
-	}
-	return true
-}
-
-// work opens the replicas of a line until it is empty.
-func (s *closedReplicas) work(kind asker) {
-	for uid, left := s.next(kind); uid != 0; uid, left = s.next(kind) {
-		if kind >= byRegistry && left > s.workers && s.crowded() {
-			time.Sleep(crowdedPause)
-		}
-		s.open(uid)
-		runtime.Gosched() // a log in the page cache opens without a wait, and requests need the CPUs too
-	}
-}
-
-// next returns the first request of a line that is not served yet, and how many follow. The uid 0 ends the worker.
-func (s *closedReplicas) next(kind asker) (uid uint64, left int) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	l := &s.lines[kind]
-	for s.running && len(l.uids) > 0 {
-		uid = l.uids[0]
-		l.uids = l.uids[1:]
-		if c := s.byUID[uid]; c != nil && c.asked[kind] && !c.begun {
-			return uid, len(l.uids)
-		}
-	}
-	l.uids = nil
-	l.workers--
-	return 0, 0
 }
 
 // wantedByPeer is raftstore.HostOptions.Wanted.

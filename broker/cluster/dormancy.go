@@ -22,10 +22,12 @@ func (m *Manager) ClosesIdle() bool {
 		(m.c.CloseIdleAfter > 0 || replicas >= cmp.Or(m.c.DormantFrom, dormant.ReplicasMin))
 }
 
+func (m *Manager) openMax() int { return cmp.Or(m.c.OpenMax, dormant.OpenMax) }
+
 // CloseAfter returns how long a queue has to be unused now before its replicas close. requested says that a client has
 // used it since it was opened.
 func (m *Manager) CloseAfter(requested bool) time.Duration {
-	openMax := cmp.Or(m.c.OpenMax, dormant.OpenMax)
+	openMax := m.openMax()
 	if !requested {
 		openMax /= dormant.UnrequestedShare
 	}
@@ -170,7 +172,7 @@ func (w *dormancyWatch) followDisk() {
 		return
 	}
 	all := w.m.AllDormant()
-	for _, s := range all[:min(len(all), max(w.m.closed.crowd-w.m.Queues.Len(), 0))] {
+	for _, s := range all[:min(len(all), max(w.m.openMax()-w.m.Queues.Len(), 0))] {
 		w.m.OpenDormant(s)
 	}
 }

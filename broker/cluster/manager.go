@@ -184,7 +184,7 @@ func New(c Config) (_ *Manager, err error) {
 		},
 	}
 	m.Summaries = &dormant.File{Dir: c.Dir}
-	m.closed = newClosedReplicas(m.Replicas, cmp.Or(c.OpenMax, dormant.OpenMax)*3/2, m.queueOpened)
+	m.closed = newClosedReplicas(m.Replicas, m.queueOpened)
 	m.jobs = jobRunner{tasks: m.tasks, done: m.Registry.Wake}
 	m.DormantSet = &m.closed.dormant
 	if err = claimDirectory(c.Dir, c.Store, m.ID()); err == nil {

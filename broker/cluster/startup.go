@@ -83,7 +83,7 @@ func (m *Manager) startReplica(uid uint64, summary *dormant.Summary, cluster uin
 	switch {
 	case summary != nil && summary.Cluster == cluster && m.holdsAtStart(summary):
 		m.closed.startDormant(summary, summary.UntilDue(m.Clocks.Latest()))
-	case m.closed.crowded():
+	case m.Queues.Len() >= m.openMax():
 		m.closed.startLater(uid)
 	default:
 		m.closed.open(uid)

@@ -27,8 +27,9 @@ const (
 	summaryPauseMax = 5 * time.Minute
 	// dormantBytesMax limits the log of a dormant replica, because it is verified in one piece.
 	dormantBytesMax = 64 << 20
-	// closingWorkers is how many replicas one caller closes at a time. They share their flushes.
-	closingWorkers = 128
+	// closingWorkers is how many replicas one caller closes at a time. They share their flushes. More would occupy
+	// the host's workers, which also store the votes of a queue that a client waits for.
+	closingWorkers = 16
 )
 
 // summaryKey has what makes a replica need a new summary.

@@ -40,6 +40,6 @@
 // been compared with a majority of its members. A node whose process has paused compares all summaries again.
 //
 // The first request opens one replica, whose pre-vote opens the others. A node keeps that pre-vote until its replica is
-// open, so the request waits for no timer. Openings for which no client waits slow down while too many replicas are
-// open.
+// open, so the request waits for no timer. Openings for which no client waits keep pace with the elections, and with
+// the closings that follow.
 package dormant
