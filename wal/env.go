@@ -20,8 +20,9 @@ type logEnv struct {
 	group      segment.GroupID
 	dir        string
 	boot       segment.Boot
-	clean      bool // the log was last closed cleanly, so nothing in it may be torn
-	temporary  bool // see Origin.Temporary
+	onClose    func() // nil unless the store lists the log
+	clean      bool   // the log was last closed cleanly, so nothing in it may be torn
+	temporary  bool   // see Origin.Temporary
 	rand       io.Reader
 	event      func(Event)
 	segBytes   int64

@@ -56,7 +56,6 @@ type Log struct {
 	recovered      Recovery
 	work           *work // handed out by Job and not yet applied
 	poisonReported bool
-	onClose        func()      // nil unless the store lists the log
 	closedCleanly  atomic.Bool // Close flushed and promised everything
 }
 
