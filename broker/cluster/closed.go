@@ -23,7 +23,7 @@ type closedReplicas struct {
 	workers  int              // for each asker
 
 	awaited sync.WaitGroup // counts the replicas for which the start waits
-	opens   sync.WaitGroup // counts the calls of open that have begun
+	opens   sync.WaitGroup // counts the workers, and the calls of open that have begun
 
 	mu       sync.Mutex
 	byUID    map[uint64]*closedReplica // guarded by mu
@@ -110,8 +110,14 @@ func (s *closedReplicas) withdraw(summary *dormant.Summary) {
 	}
 }
 
-// wantedByPeer is raftstore.HostOptions.Wanted.
-func (s *closedReplicas) wantedByPeer(g raftstore.GroupID) bool { return s.ask(uint64(g), byPeer) }
+// wantedByPeer is raftstore.HostOptions.Wanted. The others may elect and commit before the replica is open, so its
+// summary no longer answers for it.
+func (s *closedReplicas) wantedByPeer(g raftstore.GroupID) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.dormant.Remove(uint64(g))
+	return s.askLocked(uint64(g), byPeer)
+}
 
 // postponed is control.Options.Postponed.
 func (s *closedReplicas) postponed(uid uint64, wanted bool) bool {

@@ -60,7 +60,7 @@ func (s *closedReplicas) askLocked(uid uint64, kind asker) bool {
 	l.uids = append(l.uids, uid)
 	if l.workers < s.workers || (kind.paced() && l.workers < pacedWorkers) {
 		l.workers++
-		go s.work(kind)
+		s.opens.Go(func() { s.work(kind) })
 	}
 	return true
 }
