@@ -252,15 +252,22 @@ func checkDeliveryMessages(t *testing.T, conn *client.Client, queue string, runn
 // checkEndedProducer repeats the one sequence of the id that an admin ended. It must not be stored again.
 func checkEndedProducer(t *testing.T, conn *client.Client, queue string) {
 	t.Helper()
-	ctx := bounded(t)
-	p, err := conn.Producer(ctx, queue, client.ProducerOptions{ID: "ended", Want: wire.Stored(wire.Flushed)})
-	must(t, err)
-	r, err := p.Publish(ctx, client.Message{Bytes: []byte("again"), Seq: 1})
-	refusal := r.Err
-	if errors.As(err, &refusal); p.Next() != 2 || refusal == nil || refusal.Code != wire.SequenceRetired {
-		t.Errorf("%s: the ended id goes on at %d, and its retry ends with %+v, %v", queue, p.Next(), r, err)
-	}
-	_ = p.Close(ctx) // it reports the refused retry again
+	// After a start, the leadership may still move to the planned node. An attempt across that has no certain answer.
+	eventually(t, "the ended id of "+queue+" gets an answer", func() error {
+		ctx := bounded(t)
+		p, err := conn.Producer(ctx, queue, client.ProducerOptions{ID: "ended", Want: wire.Stored(wire.Flushed)})
+		must(t, err)
+		defer func() { _ = p.Close(ctx) }() // it reports the refused retry again
+		r, err := p.Publish(ctx, client.Message{Bytes: []byte("again"), Seq: 1})
+		if r.Outcome == client.Indeterminate && p.Next() == 2 {
+			return r.Err
+		}
+		refusal := r.Err
+		if errors.As(err, &refusal); p.Next() != 2 || refusal == nil || refusal.Code != wire.SequenceRetired {
+			t.Errorf("%s: the ended id goes on at %d, and its retry ends with %+v, %v", queue, p.Next(), r, err)
+		}
+		return nil
+	})
 }
 
 // checkLease extends the stored lease, which is safe to repeat.
