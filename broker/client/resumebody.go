@@ -31,8 +31,8 @@ func (k *Consumer) continueBody(d *Delivery, n int64, cause error) *largeBody {
 		if err == nil && k.awaitResumed(ctx, d) {
 			return body
 		}
-		if err == nil || errors.Is(err, errMessageGone) || isDamaged(err) || hasCode(err, wire.NotAllowed, wire.UnknownQueue) ||
-			!wait.Sleep(ctx, backoff(round, k.c.o.Jitter())) {
+		if err == nil || errors.Is(err, errMessageGone) || isDamaged(err) ||
+			hasCode(err, wire.NotAllowed, wire.UnknownQueue) || !wait.Sleep(ctx, backoff(round, k.c.o.Jitter())) {
 			break
 		}
 	}

@@ -12,8 +12,8 @@ import (
 	"weida/raftstore"
 )
 
-// closedReplicas has this node's replicas that are closed although nothing is wrong with them, and opens each when it is
-// asked for. They are those of the node's start, and the dormant ones.
+// closedReplicas has this node's replicas that are closed although nothing is wrong with them, and opens each when it
+// is asked for. They are those of the node's start, and the dormant ones.
 //
 // The reconciler leaves a queue alone while it is listed here. It then gets the replicas that have failed to open, and
 // those for which something must be destroyed, set aside or learned first.

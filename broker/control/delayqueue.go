@@ -99,7 +99,8 @@ func (r *LeaderReconciler) delayQueues(s *State) outcome {
 	}
 	replicas := s.replicasOfDelayQueues()
 	for uid := range s.index.delayedExchanges {
-		if name := s.exchanges.get(uid).Metadata.Name; len(name) <= DelayedNameMax && s.queues[routing.DelayQueue(name)] == nil {
+		name := s.exchanges.get(uid).Metadata.Name
+		if len(name) <= DelayedNameMax && s.queues[routing.DelayQueue(name)] == nil {
 			spec := delayQueueSpec(name)
 			spec.Replicas = replicas
 			consider(Mutation{Verb: Create, Name: routing.DelayQueue(name), Queue: &spec})

@@ -88,7 +88,8 @@ func TestQuotaCountsFollowEveryChange(t *testing.T) {
 				uid = q.Metadata.UID
 			}
 			applyEncoded(s, rapid.SampledFrom([]Command{
-				queueChange(Create, name), queueChange(Delete, name), {Remove: &Remove{Kind: KindQueue, UID: uid}},
+				queueChange(Create, name), queueChange(Delete, name),
+				{Remove: &Remove{Kind: KindQueue, UID: uid}},
 				{Mutation: &Mutation{Verb: Create, Kind: KindQueue, Name: name, Queue: exclusive, At: 1}},
 				{Mutation: &Mutation{Verb: Delete, Kind: KindQueue, Name: name, Drain: new(Duration(0)), At: 1}},
 				exchangeChange(Create, name, ExchangeDirect), exchangeChange(Delete, name, ""),

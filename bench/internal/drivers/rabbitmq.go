@@ -23,8 +23,8 @@ const (
 	RabbitTLS  = RabbitName + TLSSuffix
 )
 
-// rabbitConfig allows all channels that AMQP can number. It also raises the unconfirmed messages from which a channel is
-// throttled, as RabbitMQ's manual advises for queues with one publisher.
+// rabbitConfig allows all channels that AMQP can number. It also raises the unconfirmed messages from which a channel
+// is throttled, as RabbitMQ's manual advises for queues with one publisher.
 var rabbitConfig = fmt.Sprintf("channel_max = %d\nquorum_queue.commands_soft_limit = %d", math.MaxUint16, 2*InFlight)
 
 // rabbitCluster is RabbitMQ as a load.Cluster.

@@ -103,8 +103,11 @@ func TestScheduleStartsRabbitMQOnce(t *testing.T) {
 
 func TestWhoRunsTheLargestPoint(t *testing.T) {
 	brokers := []*sweepBroker{
-		{kind: drivers.Flushed, program: runner.Self}, {kind: drivers.Flushed, program: runner.Self, release: true},
-		{kind: drivers.AMQPName}, {kind: natsAlways + drivers.TLSSuffix}, {kind: drivers.RabbitTLS},
+		{kind: drivers.Flushed, program: runner.Self},
+		{kind: drivers.Flushed, program: runner.Self, release: true},
+		{kind: drivers.AMQPName},
+		{kind: natsAlways + drivers.TLSSuffix},
+		{kind: drivers.RabbitTLS},
 	}
 	for part, want := range map[string]int{partQueues: 3, PartCustom: len(brokers)} {
 		if steps := schedule([]Workload{{part, drivers.QueuesMax, 256, 8, false, false}}, brokers, 1); len(steps) != want {

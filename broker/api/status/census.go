@@ -80,40 +80,40 @@ func (c *Cluster) census() *census {
 }
 
 // take adds the reports of the node with an index in Facts.
-func (s *census) take(node int) {
-	f := &s.Facts[node]
-	noteProblems(f, s.ownView)
+func (c *census) take(node int) {
+	f := &c.Facts[node]
+	noteProblems(f, c.ownView)
 	for i := range f.Groups {
-		if v := s.ownView(f.Groups[i].ID); v != nil {
+		if v := c.ownView(f.Groups[i].ID); v != nil {
 			v.see(f, &f.Groups[i])
 		}
 	}
 	for _, part := range f.Dormant {
 		for i := range part {
-			if at, known := s.places[part[i].UID]; known {
-				s.entries[at].dormant.add(&part[i], node)
+			if at, known := c.places[part[i].UID]; known {
+				c.entries[at].dormant.add(&part[i], node)
 			}
 		}
 	}
 }
 
 // ownView gives the group with an id a view, unless it has one. It returns nil if the registry lacks the group.
-func (s *census) ownView(id uint64) *view {
+func (c *census) ownView(id uint64) *view {
 	if id == ControlID {
-		return s.views[0]
+		return c.views[0]
 	}
-	at, known := s.places[id]
+	at, known := c.places[id]
 	if !known {
 		return nil
 	}
-	if s.entries[at].view == nil {
-		s.entries[at].view = s.queueView(&s.Registry.Queues[at])
+	if c.entries[at].view == nil {
+		c.entries[at].view = c.queueView(&c.Registry.Queues[at])
 	}
-	return s.entries[at].view
+	return c.entries[at].view
 }
 
 // likenessOf returns false if a queue has to be judged by itself.
-func (s *census) likenessOf(q *control.Queue, e *censusEntry) (like likeness, plain bool) {
+func (c *census) likenessOf(q *control.Queue, e *censusEntry) (like likeness, plain bool) {
 	d := &e.dormant
 	if e.view != nil || d.DormantReplica == nil || d.next != nil || !asksNothing(q) ||
 		(d.Live != nil && (d.Live.Pause != nil || d.Live.DataLoss.unacknowledged() > 0)) {
@@ -125,8 +125,8 @@ func (s *census) likenessOf(q *control.Queue, e *censusEntry) (like likeness, pl
 		if p.Learner || p.Lost != "" {
 			return like, false
 		}
-		for node := range s.Facts {
-			if s.Facts[node].Node == p.Number {
+		for node := range c.Facts {
+			if c.Facts[node].Node == p.Number {
 				like.placed |= 1 << node
 			}
 		}
@@ -142,16 +142,16 @@ func asksNothing(q *control.Queue) bool {
 }
 
 // addDormant completes the view of a queue with its brief reports. A node's full report takes precedence.
-func (s *census) addDormant(v *view, reports *dormantReports) {
+func (c *census) addDormant(v *view, reports *dormantReports) {
 	for d := reports; d != nil && d.DormantReplica != nil; d = d.next {
-		for node := range s.Facts {
-			if f := &s.Facts[node]; d.from&(1<<node) != 0 && v.on(f.Node) == nil {
+		for node := range c.Facts {
+			if f := &c.Facts[node]; d.from&(1<<node) != 0 && v.on(f.Node) == nil {
 				v.see(f, d.group(v.queue, f.Node))
 			}
 		}
 	}
 	v.standIn()
-	s.dropDormantLeader(v)
+	c.dropDormantLeader(v)
 	if v.leader == nil || !v.leader.Dormant || v.leader.Live != nil {
 		return
 	}
@@ -161,73 +161,73 @@ func (s *census) addDormant(v *view, reports *dormantReports) {
 	for d := reports; d != nil && d.DormantReplica != nil; d = d.next {
 		if d.Live != nil && d.Term == v.leader.Term && d.Written == v.leader.Written {
 			leader := *v.leader
-			leader.Live = new(d.LiveAt(s.Now))
-			leader.Live.Leader = s.nameOf(v.node)
+			leader.Live = new(d.LiveAt(c.Now))
+			leader.Live.Leader = c.nameOf(v.node)
 			v.leader = &leader
 		}
 	}
 }
 
 // viewAt returns a view of the queue with an index in the registry. It makes one if the queue is like an earlier one.
-func (s *census) viewAt(at int32) *view {
-	q, e := &s.Registry.Queues[at], &s.entries[at]
+func (c *census) viewAt(at int32) *view {
+	q, e := &c.Registry.Queues[at], &c.entries[at]
 	if e.view.queue == q {
 		return e.view
 	}
-	v := s.queueView(q)
-	s.addDormant(v, &e.dormant)
+	v := c.queueView(q)
+	c.addDormant(v, &e.dormant)
 	return v
 }
 
 // viewOfUID is viewAt by uid. It returns nil if there is no such queue. s may be nil.
-func (s *census) viewOfUID(uid uint64) *view {
-	if s == nil {
+func (c *census) viewOfUID(uid uint64) *view {
+	if c == nil {
 		return nil
 	}
-	if at, known := s.places[uid]; known {
-		return s.viewAt(at)
+	if at, known := c.places[uid]; known {
+		return c.viewAt(at)
 	}
 	return nil
 }
 
 // viewOf returns the group with a name, or nil.
-func (s *census) viewOf(name string) *view {
+func (c *census) viewOf(name string) *view {
 	if name == ControlName {
-		return s.views[0]
+		return c.views[0]
 	}
-	if at, found := FindGroup(&s.Registry, name); found {
-		return s.viewAt(int32(at))
+	if at, found := FindGroup(&c.Registry, name); found {
+		return c.viewAt(int32(at))
 	}
 	return nil
 }
 
 // liveAt returns the counts of the queue with an index in the registry, without making a view.
-func (s *census) liveAt(at int) (_ Live, known bool) {
-	e := &s.entries[at]
+func (c *census) liveAt(at int) (_ Live, known bool) {
+	e := &c.entries[at]
 	switch v := e.view; {
 	case v.leader == nil:
-	case v.queue == &s.Registry.Queues[at] && v.leader.Live != nil:
+	case v.queue == &c.Registry.Queues[at] && v.leader.Live != nil:
 		return *v.leader.Live, true
-	case v.queue != &s.Registry.Queues[at] && e.dormant.Live != nil && 2*len(v.reports) > v.factor:
-		return e.dormant.LiveAt(s.Now), true
+	case v.queue != &c.Registry.Queues[at] && e.dormant.Live != nil && 2*len(v.reports) > v.factor:
+		return e.dormant.LiveAt(c.Now), true
 	}
 	return Live{}, false
 }
 
 // visit calls f for each view. If f finds something in one, it is also called for the queues that are like that one.
-func (s *census) visit(f func(*view) (found bool)) {
-	for _, v := range s.views {
+func (c *census) visit(f func(*view) (found bool)) {
+	for _, v := range c.views {
 		if f(v) {
 			for _, at := range v.alike {
-				f(s.viewAt(at))
+				f(c.viewAt(at))
 			}
 		}
 	}
 }
 
 // live returns the live state of a node.
-func (s *census) live(number uint64) *MemberLive {
-	f := s.factsOf(number)
+func (c *census) live(number uint64) *MemberLive {
+	f := c.factsOf(number)
 	if f == nil {
 		return &MemberLive{Why: "nobody asked it"}
 	}
@@ -236,7 +236,7 @@ func (s *census) live(number uint64) *MemberLive {
 	// A replica counts while it is placed on the node or open there. It is closed during a restart, and while an owner
 	// becomes a group for a move.
 	here := func(r control.Replica) bool { return r.Number == number }
-	for _, v := range s.views {
+	for _, v := range c.views {
 		g, queues := v.on(number), 1+len(v.alike)
 		if v.exclusive() { // a drain does not move it
 			continue
@@ -253,7 +253,7 @@ func (s *census) live(number uint64) *MemberLive {
 	}
 	for i := range f.Groups {
 		g := &f.Groups[i]
-		if _, known := s.places[g.ID]; !known && g.ID != ControlID {
+		if _, known := c.places[g.ID]; !known && g.ID != ControlID {
 			l.Replicas++
 			if g.leads() {
 				l.Leads++

@@ -99,7 +99,8 @@ func CheckLeaving(c *Cluster, m control.Mutation, dry bool) (Verdict, error) {
 	if len(v.Pauses) > 0 && !c.answers(n.Number()) { // a drain copies from the node
 		return v, unsafe("the node has the only copy of %s, and does not answer; needed: "+
 			"start it and run `weida node drain %s`; if its disk is lost, %s, or delete the queue",
-			firstOf(v.Pauses[0], len(v.Pauses), "queue"), n.Metadata.Name, c.recovery(c.census().viewOf(QueueGroup(v.Pauses[0]))))
+			firstOf(v.Pauses[0], len(v.Pauses), "queue"), n.Metadata.Name,
+			c.recovery(c.census().viewOf(QueueGroup(v.Pauses[0]))))
 	}
 	if len(v.Pauses) > 0 {
 		return v, unsafe("the node has the only copy of %s; needed: "+

@@ -25,7 +25,9 @@ func TestCopyFollowsEveryChange(t *testing.T) {
 				{Mutation: &control.Mutation{Verb: control.Apply, Kind: control.KindQueue, Name: name, Queue: spec, At: 1}},
 				{Mutation: &control.Mutation{Verb: control.Delete, Kind: control.KindQueue, Name: name, At: 1}},
 				{Remove: &control.Remove{Kind: control.KindQueue, UID: q.Metadata.UID}},
-				{Mutation: &control.Mutation{Verb: control.Apply, Kind: control.KindExchange, Name: name, Exchange: exchange, At: 1}},
+				{Mutation: &control.Mutation{
+					Verb: control.Apply, Kind: control.KindExchange, Name: name, Exchange: exchange, At: 1,
+				}},
 				{Mutation: &control.Mutation{Verb: control.Delete, Kind: control.KindExchange, Name: name, At: 1}},
 				{Bind: &control.Bind{Exchange: "a", Bindings: []control.Binding{{Queue: name}}}},
 			}).Draw(t, "command"))
