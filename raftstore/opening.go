@@ -43,8 +43,8 @@ func (h *Host) want(g GroupID) bool {
 	return h.o.Wanted != nil && h.o.Wanted(g)
 }
 
-// keepCampaign keeps a frame for a group that is about to open, if it is a pre-vote or a request to campaign. The sender
-// would repeat it only after a tick or two, and a client may be waiting.
+// keepCampaign keeps a frame for a group that is about to open, if it is a pre-vote or a request to campaign. The
+// sender would repeat it only after a tick or two, and a client may be waiting.
 func (h *Host) keepCampaign(from NodeID, epoch uint64, f Frame) {
 	in := inboundMessage{from: from, epoch: epoch}
 	if in.parse(f.Data) != nil || in.m == nil || (in.m.GetType() != raftpb.MsgPreVote && !isCampaignRequest(in.m)) {

@@ -35,7 +35,7 @@ func (o *Node) EmptyQueues(ctx context.Context, queues []status.EmptyQueue) []st
 	}
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
-	nodes := lists.Filter(o.Nodes(), func(n control.Node) bool { return n.Number() == o.number() || o.reaches(n.Number()) })
+	nodes := lists.Filter(o.Nodes(), func(n control.Node) bool { return o.reachesOrIs(n.Number()) })
 	type answer struct {
 		uids []uint64 // sorted
 		err  error

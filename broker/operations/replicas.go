@@ -33,7 +33,8 @@ type replicaLists struct {
 	noticed map[uint64]bool
 }
 
-// replicas returns the list of this node. It reads all queues only if the registry or the dormant replicas have changed.
+// replicas returns the list of this node. It reads all queues only if the registry or the dormant replicas have
+// changed.
 func (o *Node) replicas() replicaList {
 	l := &o.replicaLists
 	l.mu.Lock()

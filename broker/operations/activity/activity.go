@@ -69,7 +69,9 @@ type Recorder struct {
 
 // Record adds a sample of the open queues that the node leads, by uid, of its dormant ones, and of its histograms of
 // latency since its start.
-func (r *Recorder) Record(at time.Time, queues map[uint64]Counts, dormant Dormant, latency map[string]status.Histogram) {
+func (r *Recorder) Record(
+	at time.Time, queues map[uint64]Counts, dormant Dormant, latency map[string]status.Histogram,
+) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	s := sample{at: at, seconds: at.Sub(r.at).Seconds(), latency: increase(r.latency, latency)}
