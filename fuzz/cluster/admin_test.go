@@ -125,17 +125,25 @@ func (r *rig) leader(name string) (x *node) {
 // another leader, which then hands over.
 func (r *rig) ledAsPlaced(names ...string) {
 	r.t.Helper()
-	for _, name := range names {
-		r.within(hang, "queue "+name+" has its intended leader", func() error {
+	r.within(hang, "the queues have their intended leaders", func() error {
+		s, err := r.status()
+		if err != nil {
+			return err
+		}
+		groups := make(map[string]status.GroupState)
+		for _, g := range s.Groups {
+			groups[g.Group] = g
+		}
+		for _, name := range names {
 			q, err := r.queue(name)
-			g, groupErr := r.group(status.QueueGroup(name))
+			g := groups[status.QueueGroup(name)]
 			leads := func(p control.Replica) bool { return p.Lead && p.Number == g.LeaderNode }
 			if err != nil || !slices.ContainsFunc(q.Status.Placement, leads) {
-				return errors.Join(fmt.Errorf("the leader is %q", g.Leader), err, groupErr)
+				return errors.Join(fmt.Errorf("the leader of %s is %q", name, g.Leader), err)
 			}
-			return nil
-		})
-	}
+		}
+		return nil
+	})
 }
 
 // healthy waits until every group is healthy.

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"math/rand/v2"
 	"sync"
 	"time"
 
@@ -33,6 +34,8 @@ type producer struct {
 	most int
 	// every is the time from one message to the next; 0 is as many as there are places in the window.
 	every time.Duration
+	// meanPause replaces every: the pauses are random, with an exponential distribution.
+	meanPause time.Duration
 	// window is the producer's; 0 is the client's own.
 	window int
 	// below lets messages end as committed below request.
@@ -67,6 +70,8 @@ func (p *producer) publish(ctx context.Context, c *client.Client) error {
 		}
 		if p.every > 0 {
 			testbed.Sleep(ctx, p.every)
+		} else if p.meanPause > 0 {
+			testbed.Sleep(ctx, time.Duration(rand.ExpFloat64()*float64(p.meanPause)))
 		}
 	}
 	return prod.Close(p.r.ctx)
@@ -198,14 +203,19 @@ func (r *rig) peek(c *client.Client, l *recorder) (audit *history.Audit) {
 	return audit
 }
 
-// finish audits the queue, drains it and audits it again.
+// finish is drain, and logs the counts.
 func (r *rig) finish(l *recorder) {
+	r.t.Helper()
+	r.t.Logf("queue %s: %+v", l.queue, r.drain(l))
+}
+
+// drain audits the queue, drains it and audits it again. It returns the counts at the first audit.
+func (r *rig) drain(l *recorder) tally {
 	r.t.Helper()
 	c := r.client()
 	t := l.check(r.peek(c, l))
-	r.t.Logf("queue %s: %+v", l.queue, t)
 	if r.t.Failed() {
-		return
+		return t
 	}
 	k := &consumer{r: r, l: l, id: "last"}
 	stop := r.background(k.run)
@@ -217,6 +227,7 @@ func (r *rig) finish(l *recorder) {
 	})
 	stop()
 	l.check(r.peek(c, l))
+	return t
 }
 
 // checkStoredCount waits until the queue's count of stored messages equals the number sent.

@@ -5,7 +5,7 @@
 //     that move much data belong here too.
 //   - system: the test uses processes, signals, kernel features or other programs.
 //   - long: the test needs minutes, or another broker. In this tier, system tests also run at their larger sizes.
-//   - soak: the tests of power cuts run for hours.
+//   - soak: the tests of power cuts and of a steady load run for hours.
 //
 // A test calls Search, Volume, System or Long in its first line, where the command in ./list finds it.
 package tier
@@ -93,7 +93,7 @@ func IsSystem() bool { return includes("system") }
 // IsLong reports whether tests run at their larger sizes.
 func IsLong() bool { return includes("long") }
 
-// IsSoak reports whether the tests of power cuts run for hours.
+// IsSoak reports whether the tests of power cuts and of a steady load run for hours.
 func IsSoak() bool { return includes("soak") }
 
 // searches has the names of the tests that have called Search.
