@@ -66,7 +66,7 @@ func (p *httpsPort) follow(ctx context.Context, log *slog.Logger, messaging func
 			log.Warn("the certificate of the https port needs attention", "detail", state.Problem)
 		}
 		logged = state.Problem
-		if !wait.Sleep(ctx, httpsPollEvery) {
+		if !wait.Tick(ctx, httpsPollEvery) {
 			return
 		}
 	}

@@ -126,7 +126,7 @@ func newDormancyWatch(m *Manager) *dormancyWatch {
 }
 
 func (w *dormancyWatch) run(ctx context.Context) {
-	for wait.Sleep(ctx, dormancyPoll) {
+	for wait.Tick(ctx, dormancyPoll) {
 		w.followRegistry()
 		w.followDisk()
 	}

@@ -29,8 +29,9 @@ const (
 	// PeerIdleMax is how long a node may be silent before it counts as gone. It equals the longest default election
 	// timeout.
 	PeerIdleMax = 3 * time.Second
-	// peerKeepAlive is short, because only a packet draws the ICMP error that shows a dead node.
-	peerKeepAlive = 250 * time.Millisecond
+	// peerKeepAlive keeps the payload connection of an idle link. The Raft connection carries the node's heartbeats, and
+	// they draw the ICMP error that shows a dead node.
+	peerKeepAlive = time.Second
 	// PeerStreamWindow bounds the unread bytes of one stream, and PeerWindow those of a connection. Both are fixed, so a
 	// sender knows them and can keep unread streams from filling the connection.
 	PeerStreamWindow = 1 << 20

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"weida/broker/cluster/clocks"
+	"weida/internal/host/wait"
 )
 
 const (
@@ -44,7 +45,7 @@ func (o *Node) watchClocks(ctx context.Context) {
 			}
 		}
 		select {
-		case <-time.After(clockCheckEvery):
+		case <-time.After(wait.UntilTick(clockCheckEvery)):
 		case <-linked:
 			readAt = time.Time{}
 		case <-ctx.Done():

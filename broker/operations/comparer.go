@@ -58,7 +58,7 @@ func (c *comparedNodes) countPauses() uint64 {
 
 // stayAwake keeps an idle node from counting as paused, until ctx ends.
 func (c *comparedNodes) stayAwake(ctx context.Context) {
-	for wait.Sleep(ctx, awakeEvery) {
+	for wait.Tick(ctx, awakeEvery) {
 		c.countPauses()
 	}
 }
@@ -135,7 +135,7 @@ func (o *Node) CompareSummaries(ctx context.Context) {
 		comparers.Go(func() { o.compared.stayAwake(ctx) })
 	}
 	started := make(map[uint64]bool)
-	for running := o.cluster.Peers != nil; running; running = wait.Sleep(ctx, 10*compareEvery) {
+	for running := o.cluster.Peers != nil; running; running = wait.Tick(ctx, 10*compareEvery) {
 		for _, n := range o.others() {
 			if !started[n.Number()] {
 				started[n.Number()] = true
@@ -168,7 +168,7 @@ func (c *comparer) run(ctx context.Context) {
 			c.opened = nil // the node compares all when the link is back
 			c.o.registry.Read(func(s *control.State) { _, member = s.NodeOf(c.node) })
 		}
-		member = member && wait.Sleep(ctx, compareEvery)
+		member = member && wait.Tick(ctx, compareEvery)
 	}
 }
 

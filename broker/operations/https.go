@@ -87,7 +87,7 @@ var describeHTTPS = nodeFunc("https", func(o *Node, _ context.Context, _ none) (
 
 // LearnHTTPS asks each member after its start, until ctx ends. A member that is down later is then still listed.
 func (o *Node) LearnHTTPS(ctx context.Context) {
-	for again := true; again; again = wait.Sleep(ctx, httpsAskPause) {
+	for again := true; again; again = wait.Tick(ctx, httpsAskPause) {
 		o.HTTPS(ctx, o.Nodes(), false)
 	}
 }

@@ -24,7 +24,7 @@ type noteKey struct{ queue, node, incarnation, id uint64 }
 // watchCopyNotes closes the connections whose exclusive queues may have missed a copy, until the server closes.
 func (s *Server) watchCopyNotes() {
 	var ages map[noteKey]int
-	for cutOff := 0; wait.Sleep(s.ctx, missedRound); {
+	for cutOff := 0; wait.Tick(s.ctx, missedRound); {
 		cutOff++
 		if !s.o.IsCutOff() {
 			cutOff = 0

@@ -60,7 +60,7 @@ func (t *nodeReaders) remove(r *reader) {
 // review halts the readers that have lost their queue or their permission, until ctx ends. A reader's source reports
 // that only after the messages that it has fetched ahead.
 func (t *nodeReaders) review(ctx context.Context, catchUp func(context.Context) bool) {
-	for wait.Sleep(ctx, readerReview) {
+	for wait.Tick(ctx, readerReview) {
 		t.mu.Lock()
 		all := maps.Clone(t.all)
 		t.mu.Unlock()

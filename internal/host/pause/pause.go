@@ -27,7 +27,9 @@ type Watch struct {
 func (w *Watch) Run(ctx context.Context) {
 	w.setLooked(time.Now())
 	defer w.setLooked(time.Time{})
-	wait.Every(ctx.Done(), interval, func() { w.look(time.Now()) })
+	for wait.Tick(ctx, interval) {
+		w.look(time.Now())
+	}
 }
 
 func (w *Watch) setLooked(t time.Time) {

@@ -20,6 +20,16 @@ func Sleep(ctx context.Context, d time.Duration) bool {
 	}
 }
 
+// Tick waits for the next multiple of d on the wall clock, and returns false if ctx ends first. Loops that wait so wake
+// together, which matters because an idle process spends most of its CPU time on waking.
+func Tick(ctx context.Context, d time.Duration) bool { return Sleep(ctx, UntilTick(d)) }
+
+// UntilTick returns how long Tick would wait. That is more than 0, and at most d.
+func UntilTick(d time.Duration) time.Duration {
+	now := time.Now()
+	return d - now.Sub(now.Truncate(d))
+}
+
 // Repeat calls f after d, and again after each time that f returns, until ctx ends. It has no goroutine between the
 // calls. The function that it returns waits for the last call, and must be called after ctx has ended.
 func Repeat(ctx context.Context, d time.Duration, f func() time.Duration) (join func()) {

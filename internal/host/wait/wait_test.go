@@ -26,6 +26,18 @@ func TestSleepEndsWithItsTimeOrItsContext(t *testing.T) {
 	})
 }
 
+func TestTickEndsAtTheNextMultiple(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		began := time.Now() // a whole second
+		time.Sleep(100 * time.Millisecond)
+		for _, want := range []time.Duration{250 * time.Millisecond, 500 * time.Millisecond} {
+			if !wait.Tick(t.Context(), 250*time.Millisecond) || time.Since(began) != want {
+				t.Errorf("the tick comes after %v, want %v", time.Since(began), want)
+			}
+		}
+	})
+}
+
 func TestRepeatCallsAfterEachReturnedTimeUntilItsContextEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
