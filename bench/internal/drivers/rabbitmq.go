@@ -34,7 +34,7 @@ type rabbitCluster struct {
 }
 
 // Pids implements load.Cluster.
-func (c rabbitCluster) Pids() []int {
+func (c RabbitNodes) Pids() []int {
 	return lists.Map(c.nodes, func(x *rabbitmq.Node) int { return x.Pid() })
 }
 

@@ -52,6 +52,7 @@ type Row struct {
 	P99           report.Sample `json:"p99_ms"`
 	Requests      report.Sample `json:"requests"`
 	KiB           report.Sample `json:"kib"`
+	NodeMicros    report.Sample `json:"nodes_us"`     // CPU time of all nodes for one message
 	Busy          report.Sample `json:"busy_percent"` // of the machine's processors
 	NeighbourRate report.Sample `json:"neighbour_per_second"`
 	// P50Times and NeighbourTimes compare with the same run's figures without the other's traffic.
@@ -142,8 +143,8 @@ func (o *Bench) runOn(ctx context.Context, dir string, count func() runner.Devic
 	w traffic.Steady,
 ) (into Run, err error) {
 	var profiles errgroup.Group
-	measure := func(urls []string, terms func() (int64, error), profiled []*testbed.Node) (err error) {
-		m := cluster.Meter{Device: count}
+	measure := func(urls []string, pids []int, terms func() (int64, error), profiled []*testbed.Node) (err error) {
+		m := cluster.Meter{Pids: pids, Device: count}
 		into.SteadyResult, err = w.Run(ctx, urls, o.warm, o.duration, func() error {
 			for i, x := range profiled {
 				path := filepath.Join(o.profile, w.Name+"."+report.NodeName(i))
@@ -159,7 +160,7 @@ func (o *Bench) runOn(ctx context.Context, dir string, count func() runner.Devic
 	}
 	if broker == drivers.RabbitName {
 		err = drivers.WithRabbitMQ(ctx, drivers.RabbitName, dir, "", func(c drivers.RabbitNodes) error {
-			return measure(c.URLs, func() (int64, error) { return 0, nil }, nil)
+			return measure(c.URLs, c.Pids(), func() (int64, error) { return 0, nil }, nil)
 		})
 		return into, err
 	}
@@ -177,7 +178,7 @@ func (o *Bench) runOn(ctx context.Context, dir string, count func() runner.Devic
 	if o.profile != "" && broker == drivers.WeidaName {
 		profiled = n.Nodes
 	}
-	err = measure(n.URLs, func() (int64, error) { return raftTerms(ctx, n) }, profiled)
+	err = measure(n.URLs, n.Pids(), func() (int64, error) { return raftTerms(ctx, n) }, profiled)
 	return into, errors.Join(err, n.Remove())
 }
 
@@ -198,12 +199,14 @@ func raftTerms(ctx context.Context, n *cluster.Cluster) (sum int64, err error) {
 
 func Summarize(workload, broker string, runs []Run) Row {
 	perMessage := func(r Run, n int64) float64 { return float64(n) / load.Nodes / float64(r.Messages) }
+	nodeMicros := func(r Run) float64 { return report.Micros(r.Cost.Broker()) / float64(r.Messages) }
 	row := Row{
-		Workload: workload, Broker: filepath.Base(broker),
+		Workload: workload, Broker: broker,
 		P50:           report.SummarizeBy(runs, func(r Run) float64 { return report.Micros(r.P50) / 1e3 }),
 		P99:           report.SummarizeBy(runs, func(r Run) float64 { return report.Micros(r.P99) / 1e3 }),
 		Requests:      report.SummarizeBy(runs, func(r Run) float64 { return perMessage(r, r.Cost.Device.Requests) }),
 		KiB:           report.SummarizeBy(runs, func(r Run) float64 { return perMessage(r, r.Cost.Device.Bytes) / 1024 }),
+		NodeMicros:    report.SummarizeBy(runs, nodeMicros),
 		Busy:          report.SummarizeBy(runs, func(r Run) float64 { return 100 * r.Cost.BusyShare() }),
 		NeighbourRate: report.SummarizeBy(runs, func(r Run) float64 { return r.NeighbourRate }),
 	}
@@ -222,7 +225,7 @@ func Summarize(workload, broker string, runs []Run) Row {
 
 // WriteText implements report.Printer.
 func (o *Bench) WriteText(w io.Writer) {
-	fmt.Fprintln(w, "\nworkload\tbroker\tp50 ms\tp99 ms\tmin-max\trequests\tKiB\tCPU %\tnew terms\tneighbour")
+	fmt.Fprintln(w, "\nworkload\tbroker\tp50 ms\tp99 ms\tmin-max\trequests\tKiB\tnodes µs\tCPU %\tnew terms\tneighbour")
 	for _, row := range o.Steady {
 		terms, neighbour := "-", "-"
 		if row.P50Times.Median > 0 {
@@ -232,9 +235,10 @@ func (o *Bench) WriteText(w io.Writer) {
 		if row.Terms != nil {
 			terms = fmt.Sprint(*row.Terms)
 		}
-		fmt.Fprintf(w, "%s\t%s\t%.1f\t%.1f\t%.0f-%.0f\t%.2f\t%.1f\t%.0f\t%s\t%s\n", row.Workload, row.Broker,
-			row.P50.Median, row.P99.Median, row.P99.Min, row.P99.Max, row.Requests.Median, row.KiB.Median, row.Busy.Median,
-			terms, neighbour)
+		fmt.Fprintf(w, "%s\t%s\t%.1f\t%.1f\t%.0f-%.0f\t%.2f\t%.1f\t%.0f\t%.0f\t%s\t%s\n", row.Workload, row.Broker,
+			row.P50.Median, row.P99.Median, row.P99.Min, row.P99.Max, row.Requests.Median, row.KiB.Median,
+			row.NodeMicros.Median, row.Busy.Median, terms, neighbour)
 	}
 	fmt.Fprintln(w, "\nrequests, KiB: what one node writes to its device for one message.")
+	fmt.Fprintln(w, "nodes µs: the CPU time of all nodes for one message. CPU %: how busy the machine is.")
 }
