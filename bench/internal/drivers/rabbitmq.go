@@ -30,10 +30,10 @@ var rabbitConfig = fmt.Sprintf("channel_max = %d\nquorum_queue.commands_soft_lim
 // rabbitCluster is RabbitMQ as a load.Cluster.
 type rabbitCluster struct {
 	*amqp.Driver
-	nodes []*rabbitmq.Node
+	RabbitNodes
 }
 
-// Pids implements load.Cluster.
+// Pids returns the process ids of the nodes.
 func (c RabbitNodes) Pids() []int {
 	return lists.Map(c.nodes, func(x *rabbitmq.Node) int { return x.Pid() })
 }
@@ -96,7 +96,7 @@ func (c RabbitNodes) serve(count int) error {
 	if err := checkQuorumQueues(c.nodes, queues); err != nil {
 		return err
 	}
-	return load.Serve(os.Stdin, os.Stdout, rabbitCluster{d, c.nodes}, count, d.Version())
+	return load.Serve(os.Stdin, os.Stdout, rabbitCluster{d, c}, count, d.Version())
 }
 
 // checkQuorumQueues checks that each queue has a running member on every node, and that its own node leads it.
