@@ -223,7 +223,7 @@ func (p *peers) allCaughtUp(last Index, inUse bool, now int64) bool {
 		one := p.of(pr.id)
 		all = all && pr.match == last && (self || one.acked == epoch && replicating(pr) && p.responsive(one, now))
 	}
-	return all && upVoters > voters/2
+	return all && (upVoters > voters/2 || off.quiesceMajority)
 }
 
 // unopened reports whether a member's node is opening its groups, and the member has not responded in that epoch.

@@ -167,7 +167,9 @@ func (r *replica) receiveRaft(in *inboundMessage) (cost int) {
 	if !r.members.checkMessage(m, in.from) {
 		return 0
 	}
-	r.quiescer.wake()
+	if !off.appendWakes || m.GetType() != raftpb.MsgApp {
+		r.quiescer.wake()
+	}
 	switch m.GetType() {
 	case raftpb.MsgApp:
 		switch {
@@ -297,7 +299,7 @@ func (r *replica) admit(m *raftpb.Message) (cost int, rest *raftpb.Message) {
 // and asks for real heartbeats, which show whether it has lost entries.
 func (r *replica) receiveQuiesce(from ReplicaID, last wal.Mark) {
 	stored, commit := r.writer.stores(last), Index(0)
-	if stored {
+	if stored && !off.quiesceCommit {
 		commit = last.Index
 	}
 	equal := (stored || off.quiesceEqual) && r.quiescer.followerMay(from, last, len(r.gate.waiting) > 0)

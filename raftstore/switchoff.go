@@ -11,6 +11,9 @@ var off struct {
 	forgetLeader       bool // the followers of a quiescent group forget a leader whose node is gone
 	quiesceEqual       bool // a follower quiesces only if its log and term equal the leader's
 	quiesceCaughtUp    bool // a leader quiesces only if every member that is up has its whole log
+	quiesceMajority    bool // a leader quiesces only if a majority is up
+	quiesceCommit      bool // a follower takes the commit index from the quiesce frame
+	appendWakes        bool // an append ends a follower's quiescence
 	silence            bool // the followers of a quiescent group forget a leader whose node is silent
 	tombstones         bool // a leader reports a requested body as settled if it has released it
 	bodyProof          bool // a body must have the length and the digest of its commit record
@@ -67,6 +70,9 @@ func SwitchOff(rule string) (restore func()) {
 		"forgetLeader":     &off.forgetLeader,
 		"quietEqual":       &off.quiesceEqual,
 		"quietCaughtUp":    &off.quiesceCaughtUp,
+		"quietMajority":    &off.quiesceMajority,
+		"quietCommit":      &off.quiesceCommit,
+		"quietWake":        &off.appendWakes,
 		"silence":          &off.silence,
 		"tombstones":       &off.tombstones,
 		"bodyProof":        &off.bodyProof,

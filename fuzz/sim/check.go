@@ -78,6 +78,9 @@ import (
 //	S3 never early   History loses a message only beyond a limit, or by an admin's cut (historycheck.go).
 //	S4 readable      Every replica can read its whole history (historyrun.go).
 //	S5 same work     A queue treats its workers as it would without history.
+//	N1 committed     A quiescent replica knows that its whole log is committed (quiescecheck.go).
+//	N2 caught up     A leader quiesces only when each member that it reaches has its whole log.
+//	N3 majority      A leader quiesces only while it reaches a majority.
 //	D1 unused        A leader that closes ends no client's stream (closingcheck.go).
 //	D2 no work       No replica stays closed while its queue has a dead letter, or beyond a deadline.
 //	D3 caught up     A leader closes only when each member that it reaches has its whole log.

@@ -25,6 +25,7 @@ type options struct {
 	moves         bool   // an operator moves queues and their leaders
 	raiseAt       micros // when the cluster version rises from the lowest that serves; 0 if it starts at the newest
 	quiet         bool   // no node or link fails
+	latePerMille  int    // share of the packets that are delayed, until a fault changes it
 	bug           bugName
 
 	work           bool // the queues have delivery policies, and the clients use them (workrun.go)
@@ -112,6 +113,7 @@ type cluster struct {
 func newCluster(o options) *cluster {
 	c := &cluster{loop: &loop{seed: o.seed, rng: mathrand.New(mathrand.NewPCG(o.seed, 99))}, o: o, stats: newStats()}
 	c.net, c.oracle = newNetwork(c), &oracle{cluster: c}
+	c.net.late = o.latePerMille
 	c.check = &checker{cluster: c, ledgers: map[raftstore.GroupID]*ledger{}, copies: map[copyID]*message{}}
 	for i := range o.nodes {
 		c.nodes = append(c.nodes, newNode(c, raftstore.NodeID(i+1)))

@@ -248,6 +248,8 @@ var redoCases = []rule{
 
 // The cases of closing runs.
 const (
+	leaderQuiesced     rule = "leader quiesced"
+	followerQuiesced   rule = "follower quiesced"
 	leaderClosed       rule = "leader closed"
 	followerClosed     rule = "follower closed"
 	ownerClosed        rule = "owner closed"
@@ -264,7 +266,7 @@ const (
 // closingCases must all happen in the closing runs.
 var closingCases = []rule{
 	leaderClosed, followerClosed, ownerClosed, closedWithDeadline, closedWithNodeDown, closedAtStart, openedByClient,
-	openedByPeer, openedByDeadline, openedByRecord, openedByComparison,
+	openedByPeer, openedByDeadline, openedByRecord, openedByComparison, leaderQuiesced, followerQuiesced,
 }
 
 // The cases of exchange runs.

@@ -180,6 +180,9 @@
 // documents. It also records how each delivery ended, and handlercheck.go compares that with what the handlers saw and
 // were told.
 //
+// After each tick, the checker compares the replicas that have quiesced with the true logs and links (quiescecheck.go).
+// The mutations whose names begin with quiet let a replica quiesce too early.
+//
 // A failed run prints its seed, the end of its transcript and the command that replays it. More checks guard the
 // simulator itself: it must notice each deliberate bug in mutation.go, and each fault in matrix.go and each case in
 // coverage.go must happen.

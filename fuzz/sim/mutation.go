@@ -35,6 +35,21 @@ func replicaRule(name, what, directed string) mutation {
 	return mutation{name: name, what: what, directed: directed, off: func() func() { return raftstore.SwitchOff(name) }}
 }
 
+// quiesceRule lets a replica quiesce too early.
+func quiesceRule(name, rule, what string) mutation {
+	m := replicaRule(name, what, "")
+	m.rule = rule
+	return m
+}
+
+// lateFrameOptions let groups quiesce between two messages, and let the next append overtake the quiesce frame.
+func lateFrameOptions(o *options) { o.quiet, o.pace, o.latePerMille = true, second, 300 }
+
+func needsLateFrames(m mutation) mutation {
+	m.change = lateFrameOptions
+	return m
+}
+
 func logRule(name, what, directed string) mutation {
 	return mutation{name: name, what: what, directed: directed, off: func() func() { return wal.SwitchOff(name) }}
 }
@@ -179,9 +194,11 @@ var mutationList = []mutation{
 	replicaRule("installFlush", "a snapshot counts before its bodies are flushed", "raftstore: TestInstallFlush"),
 	replicaRule("firstEntry", "a leader serves before its first entry", "raftstore: TestFirstEntry"),
 	replicaRule("forgetLeader", "followers wait for a dead quiescent leader", "raftstore: TestQuiescentLeaderDies"),
-	replicaRule("quietEqual", "a group quiesces while a follower lags", "raftstore: TestLateQuiesceFrame"),
-	replicaRule("quietCaughtUp", "a leader quiesces before a member has its log",
-		"raftstore: TestLaggingMemberKeepsTheLeaderWorking"),
+	needsLateFrames(quiesceRule("quietEqual", "N1", "a follower quiesces with another last entry than its leader's")),
+	quiesceRule("quietCommit", "N1", "a follower quiesces without its leader's commit index"),
+	quiesceRule("quietWake", "N1", "a follower stays quiescent after an append"),
+	quiesceRule("quietCaughtUp", "N2", "a leader quiesces before a member has its log"),
+	quiesceRule("quietMajority", "N3", "a leader quiesces without a majority"),
 	replicaRule("silence", "followers wait for a silent quiescent leader", "raftstore: TestQuiescentLeaderFallsSilent"),
 	replicaRule("handOver", "a removed leader does not transfer leadership", "raftstore: TestLeaderHandsOver"),
 	replicaRule("decided", "a committed configuration is not recognized", "raftstore: TestNoOldConfiguration"),

@@ -34,6 +34,16 @@ func TestMutations(t *testing.T) {
 	}
 }
 
+// Without a mutation, late frames break no rule.
+func TestLateFramesAreHarmless(t *testing.T) {
+	tier.Search(t)
+	for seed := range tier.Size[uint64](t, 1, noticedWithin) {
+		if out := runSeed(seed+1, lateFrameOptions); len(out.problems) > 0 {
+			t.Errorf("seed %d: %q", out.seed, out.problems)
+		}
+	}
+}
+
 // The tests that are named for a mutation exist.
 func TestMutationsHaveTests(t *testing.T) {
 	for _, m := range mutationList {

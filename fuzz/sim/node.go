@@ -59,6 +59,7 @@ type node struct {
 	peerIncarnations  map[raftstore.NodeID]uint64 // in which it last saw them connect
 	dies              func(*node)                 // ends the node when it dies in a file system call
 	stepDue, flushDue bool                        // the event is scheduled
+	ticked            bool                        // since the last step
 	handingOver       bool                        // it has begun to stop in order
 	stopping          bool                        // it has handed over, and ends its streams
 	pausedUntil       micros
@@ -132,13 +133,16 @@ func (n *node) boot() {
 	n.note("%v is up in incarnation %d", n, n.incarnation)
 	if n.o.closing {
 		n.closer.start()
-	} else if n.seed%3 == 2 && n.controlApplied > 0 {
+	} else if n.opensSlowly() && n.controlApplied > 0 {
 		n.controller.openSlowly()
 	}
 	n.net.nodeUp(n)
 	n.scheduleTick()
 	n.controller.wake()
 }
+
+// opensSlowly reports whether the nodes of this run link to their peers before they have opened their logs.
+func (n *node) opensSlowly() bool { return !n.o.closing && n.seed%3 == 2 }
 
 // bootFailed retries the boot later. It fails the run unless an injected fault explains err.
 func (n *node) bootFailed(err error) {
@@ -297,6 +301,10 @@ func (n *node) step() {
 	if worked {
 		n.wake()
 	}
+	if n.ticked {
+		n.ticked = false
+		n.check.checkQuiescence(n)
+	}
 	for _, r := range n.allReplicas() {
 		r.poll()
 	}
@@ -351,6 +359,7 @@ func (n *node) tick(times int) {
 	for range times {
 		n.host.Tick()
 	}
+	n.ticked = true
 	n.wake()
 }
 

@@ -32,6 +32,7 @@ type replica struct {
 	recovering  bool
 	source      raftstore.NodeID // whose log it copies
 	marks       raftstore.Marks
+	quiescedAt  wal.Mark // its term and last entry, if it was quiescent at the checker's last look
 	role        raftstore.Role
 	ledTerm     raftstore.Term // the last term in which it served
 	configuring bool           // a command from SetSpec is in flight
