@@ -253,7 +253,10 @@ func (c *comparer) settle(batch []*dormant.Summary, reply *comparison) {
 		case unclosed && c.pending[s] < closeTries:
 			c.pending[s]++
 			continue
-		case unclosed, s.Misses(c.node):
+		case unclosed:
+			c.o.backoffs.failed(s.Group.ID)
+			c.o.cluster.OpenDormant(s)
+		case s.Misses(c.node):
 			c.o.cluster.OpenDormant(s)
 		}
 		delete(c.pending, s)

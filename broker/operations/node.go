@@ -106,6 +106,7 @@ type Node struct {
 	loanEnds     atomic.Pointer[time.Time] // see awaitBorrowers
 	loanFailed   atomic.Bool               // the last request for a loan got an error
 	compared     comparedNodes
+	backoffs     closeBackoffs
 }
 
 // New returns the operations of a node.

@@ -76,6 +76,7 @@ func (o *Node) recordSummaries(before summaryStates) (_ summaryStates, idle []*e
 	var cluster uint64
 	o.registry.Read(func(s *control.State) { cluster = dormant.ClusterDigest(s) })
 	now := time.Now()
+	o.backoffs.forgetOld(now)
 	states := make(summaryStates, len(before))
 	var summaries []*dormant.Summary
 	for _, q := range o.cluster.Queues.Unsorted() {
@@ -94,7 +95,7 @@ func (o *Node) recordSummaries(before summaryStates) (_ summaryStates, idle []*e
 				summaries = append(summaries, &dormant.Summary{Group: status.Group{ID: uint64(q.ID())}})
 				state.recorded = true
 			}
-		case now.Sub(state.usedAt) >= o.cluster.CloseAfter(state.requested) && q.Leadership().Local != nil:
+		case q.Leadership().Local != nil && now.Sub(state.usedAt) >= o.closeAfter(q, state):
 			idle = append(idle, q)
 		case state.summaryDue(now, s.Parked):
 			if summary := o.summarize(q); summary != nil && summary.Tail != nil {
@@ -106,6 +107,11 @@ func (o *Node) recordSummaries(before summaryStates) (_ summaryStates, idle []*e
 	}
 	o.record(summaries)
 	return states, idle
+}
+
+// closeAfter returns how long a leader has to be unused before it closes.
+func (o *Node) closeAfter(q *engine.Queue, s *summaryState) time.Duration {
+	return o.cluster.CloseAfter(s.requested) + o.backoffs.pause(uint64(q.ID()))
 }
 
 func (s *summaryState) see(now time.Time, used bool, key summaryKey) {

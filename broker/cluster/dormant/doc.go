@@ -18,6 +18,7 @@
 // The leader closes first, when no stream, poll or request has used it for CloseAfter. It tells nobody through Raft, so
 // its followers stay quiescent. Its node then compares the summary with the other members, and each follower with the
 // same log closes too. If one cannot, the leader opens again.
+// Its next attempt comes later, by a pause that doubles from ten seconds to an hour.
 //
 // A summary is also recorded for an idle replica that is still open. At the next start, each replica whose summary
 // still holds is dormant.

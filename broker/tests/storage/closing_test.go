@@ -132,6 +132,25 @@ func TestLeaderOpensAgainBeforeItsFollowersHaveClosed(t *testing.T) {
 	})
 }
 
+// Each attempt to close costs the group an election.
+func TestLeaderBacksOffIfAFollowerCannotClose(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		c := newClosingCluster(t)
+		follower := rig.ReplicaOf(c.Nodes[1], "q")
+		endCall := follower.BeginCall()
+		before := follower.Group().Status().Marks.Term
+		time.Sleep(2 * time.Minute)
+		if elections := follower.Group().Status().Marks.Term - before; elections == 0 || elections > 4 {
+			t.Errorf("the group has had %d elections", elections)
+		}
+		endCall()
+		time.Sleep(90 * time.Second)
+		c.wantDormant("other", "q")
+		c.wantBodies("q", "the first of q")
+	})
+}
+
 func TestQueuesWithClientsStayOpen(t *testing.T) {
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
