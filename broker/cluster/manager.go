@@ -169,7 +169,7 @@ func New(c Config) (_ *Manager, err error) {
 	m.Movers = &Movers{
 		catchUp: m.CatchUp, isFull: c.RequesterIsFull, skip: c.SkipCopy, awaitRoutes: c.AwaitRoutes,
 		registry: m.Registry, client: moverClient{options: c.Client},
-		orphans: orphans{m.Registry, m.Queues, m.SharedIdentity()},
+		orphans: orphans{registry: m.Registry, queues: m.Queues, connectors: m.SharedIdentity()},
 	}
 	m.expirer = &expirer{registry: m.Registry, movers: m.Movers, catchUp: m.CatchUp, held: c.Held}
 	m.owners = newOwners(m.Registry, m.Queues, m.Movers)
@@ -329,6 +329,7 @@ func (m *Manager) Ready() <-chan struct{} { return m.Registry.Allowed() }
 // queueOpened starts the background work of a queue that was closed.
 func (m *Manager) queueOpened(uid uint64) {
 	if q := m.Queues.byGroup(uid); q != nil {
+		m.Movers.orphans.queueOpened(uid)
 		if q.MoveDue() {
 			m.Movers.due(q)
 		}

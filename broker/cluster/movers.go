@@ -48,6 +48,7 @@ func (ms *Movers) start() {
 	defer ms.mu.Unlock()
 	ms.tasks, ms.running = newTasks(), make(map[*engine.Queue]*moverTask)
 	ms.tasks.run(ms.orphans.run)
+	ms.tasks.run(ms.orphans.sweepOpened)
 }
 
 func (ms *Movers) stop() {

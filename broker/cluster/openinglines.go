@@ -3,6 +3,8 @@ package cluster
 import (
 	"runtime"
 	"time"
+
+	"weida/broker/queue/engine"
 )
 
 // This file has the lines in which requests wait for closed replicas to be opened.
@@ -104,10 +106,10 @@ func (s *closedReplicas) next(kind asker, open int) uint64 {
 // pace waits until a worker that has opened a replica may open another.
 func (s *closedReplicas) pace(l *line, uid uint64) {
 	for giveUp := time.Now().Add(pacedWait); ; time.Sleep(pacedPoll) {
-		rests, open, late := s.rests(uid), s.replicas.queues.Len(), time.Now().After(giveUp)
+		rested, open, late := rests(s.replicas.queues.byGroup(uid)), s.replicas.queues.Len(), time.Now().After(giveUp)
 		s.mu.Lock()
-		done := late || !s.running || len(l.uids) == 0 || (rests && open <= l.openMax)
-		if late && rests {
+		done := late || !s.running || len(l.uids) == 0 || (rested && open <= l.openMax)
+		if late && rested {
 			l.openMax += pacedGrowth
 		}
 		s.mu.Unlock()
@@ -117,9 +119,8 @@ func (s *closedReplicas) pace(l *line, uid uint64) {
 	}
 }
 
-// rests reports whether a replica needs no election and no heartbeats.
-func (s *closedReplicas) rests(uid uint64) bool {
-	q := s.replicas.queues.byGroup(uid)
+// rests reports whether a replica needs no election and no heartbeats. q is nil for a closed one.
+func rests(q *engine.Queue) bool {
 	if q == nil {
 		return true
 	}

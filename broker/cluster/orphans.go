@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"weida/broker/access"
@@ -25,15 +26,43 @@ const (
 )
 
 // orphans removes what deleted queues and connectors have left in the queues that this node leads. A connector normally
-// does that itself, but its node may be down, or its spec may have named another queue before.
+// does that itself, but its node may be down, or its spec may have named another queue before. A dormant queue is swept
+// when it opens.
 type orphans struct {
 	registry   *registry.Registry
 	queues     *Queues
 	connectors endpoint.Fingerprint // their identity
+
+	mu     sync.Mutex
+	opened []uint64 // guarded by mu; the uids of the replicas that have opened and may need a sweep
+}
+
+// queueOpened has a replica that was closed swept, if this node becomes its leader.
+func (o *orphans) queueOpened(uid uint64) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.opened = append(o.opened, uid)
+}
+
+// sweepOpened sweeps the replicas that have opened, until ctx ends.
+func (o *orphans) sweepOpened(ctx context.Context) {
+	for wait.Sleep(ctx, sweepPause) {
+		o.mu.Lock()
+		uids := o.opened
+		o.opened = nil
+		o.mu.Unlock()
+		for _, uid := range uids {
+			if q := o.queues.byGroup(uid); q != nil && q.Leadership().Local != nil {
+				o.sweepQueue(ctx, q)
+			} else if !rests(q) { // its election may be under way
+				o.queueOpened(uid)
+			}
+		}
+	}
 }
 
 // run sweeps after each deletion, and periodically.
-func (o orphans) run(ctx context.Context) {
+func (o *orphans) run(ctx context.Context) {
 	var seen uint64
 	o.registry.Read(func(s *control.State) { seen = s.Version() })
 	periodic := time.NewTicker(sweepEvery)
@@ -61,15 +90,19 @@ func (o orphans) run(ctx context.Context) {
 	}
 }
 
-func (o orphans) sweep(ctx context.Context) {
+func (o *orphans) sweep(ctx context.Context) {
 	for _, q := range o.queues.All() {
-		if term := servedTerm(q); term != nil {
-			o.end(ctx, q, append(q.EndOrphanedMovers(o.registry.Read), o.ofConnectors(q, term)...))
-		}
+		o.sweepQueue(ctx, q)
 	}
 }
 
-func (o orphans) end(ctx context.Context, q *engine.Queue, commands []queue.Command) {
+func (o *orphans) sweepQueue(ctx context.Context, q *engine.Queue) {
+	if term := servedTerm(q); term != nil {
+		o.end(ctx, q, append(q.EndOrphanedMovers(o.registry.Read), o.ofConnectors(q, term)...))
+	}
+}
+
+func (o *orphans) end(ctx context.Context, q *engine.Queue, commands []queue.Command) {
 	ctx, cancel := context.WithTimeout(ctx, registry.CommitTimeout)
 	defer cancel()
 	for _, c := range commands {
@@ -84,7 +117,7 @@ func (o orphans) end(ctx context.Context, q *engine.Queue, commands []queue.Comm
 //
 // A node that is cut off from the control group may still run such a connector. A producer therefore leaves no
 // tombstone, which would make that connector count a refused message as stored.
-func (o orphans) ofConnectors(q *engine.Queue, term *engine.LeaderTerm) (commands []queue.Command) {
+func (o *orphans) ofConnectors(q *engine.Queue, term *engine.LeaderTerm) (commands []queue.Command) {
 	for _, u := range q.Producers(term) {
 		if o.isOrphan(&u) {
 			commands = append(commands, term.Retire(u.ID, u.Identity))
@@ -99,7 +132,7 @@ func (o orphans) ofConnectors(q *engine.Queue, term *engine.LeaderTerm) (command
 }
 
 // isOrphan reports whether u is unused, and belongs to a deleted connector.
-func (o orphans) isOrphan(u *engine.Use) (deleted bool) {
+func (o *orphans) isOrphan(u *engine.Use) (deleted bool) {
 	if uid, ok := o.connectorOf(u); ok && !u.Connected {
 		o.registry.Read(func(s *control.State) { deleted = s.GroupRetired(uid) }) // all kinds share the uids
 	}
@@ -108,7 +141,7 @@ func (o orphans) isOrphan(u *engine.Use) (deleted bool) {
 
 // connectorOf returns the uid of the connector that u belongs to. Its id is connector-UID[-PARTITION], or that of the
 // copies that an exchange makes for the connector.
-func (o orphans) connectorOf(u *engine.Use) (uint64, bool) {
+func (o *orphans) connectorOf(u *engine.Use) (uint64, bool) {
 	if u.Identity == access.ExchangeKey {
 		return copies.ConnectorOf(u.ID)
 	}

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"weida/broker"
 	"weida/broker/api/status"
@@ -275,6 +276,34 @@ func TestConnectorDeletedWhileItsNodeIsDownLeavesNothing(t *testing.T) {
 		})
 		if left := users("subscriptions"); !strings.Contains(left, fmt.Sprintf(`"connector-%d"`, stays.Metadata.UID)) {
 			t.Errorf("the subscriptions are %s", left)
+		}
+	})
+}
+
+// The queue is dormant at the deletion, and is then open for less time than lies between two periodic sweeps.
+func TestDeletedConnectorLeavesNothingInADormantQueue(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r := newBridgeRig(t, 3, func(c *broker.Config) { c.CloseIdleAfter = 4 * time.Second })
+		r.AwaitNewestVersion()
+		r.MakeQueue("q", rig.On("n1"))
+		r.Connect("in", fakeSpec("source", "n3"))
+		r.Connect("out", fakeSpec("sink", "n3"))
+		r.pass(5)
+		r.Stop(2)
+		dormant := func() bool { return rig.ReplicaOf(r.Nodes[0], "q") == nil }
+		r.Until("the queue is dormant", dormant)
+		for _, name := range []string{"in", "out"} {
+			r.Change(control.Mutation{Verb: control.Delete, Kind: control.KindConnector, Name: name})
+		}
+		time.Sleep(5 * time.Second)
+		if l := r.Live("q"); !dormant() || l.Subscriptions != 1 {
+			t.Fatalf("the deletion has opened the queue, or it lacks the subscription: %+v", l)
+		}
+		r.Request(0, "GET", "/v1/queues/q/producers", "")
+		r.Until("the queue is dormant again", dormant)
+		if l := r.Live("q"); l.Producers+l.Subscriptions != 0 {
+			t.Errorf("the queue has %d producers and %d subscriptions", l.Producers, l.Subscriptions)
 		}
 	})
 }
