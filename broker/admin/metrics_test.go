@@ -113,7 +113,10 @@ func filled(t *testing.T) *rig {
 // A scrape matches the golden file exactly.
 func TestMetricsGolden(t *testing.T) {
 	r := filled(t)
-	r.want(http.StatusOK, "GET", "/metrics", "") // flows count from the first scrape
+	r.flows = status.Flows{
+		In: 111, Accepted: 7, Rejected: 2, Purged: 1, Released: 4, DeadLettered: 10, Redriven: 20, Expired: 30,
+		Exhausted: 40, TimedOut: 50,
+	}
 	l := r.live[5]
 	l.In, l.Accepted, l.Rejected, l.Purged, l.Released = l.In+11, l.Accepted+7, l.Rejected+2, l.Purged+1, l.Released+4
 	r.live[5] = l
@@ -165,52 +168,6 @@ func TestSumsAreOfOneSize(t *testing.T) {
 	}
 	if one, many := series(1), series(1000); one != many {
 		t.Errorf("%d lines for one queue, %d for 1000", one, many)
-	}
-}
-
-// A sum that counts never falls: not when a queue is deleted, not when one is not served for a while, and not when the
-// node starts again with queues that counted before.
-func TestFlowsNeverFall(t *testing.T) {
-	r := newRig(t, Options{})
-	makeQueue := func(name string, l status.Live) uint64 {
-		uid := r.apply(control.Command{Mutation: &control.Mutation{
-			Verb: control.Create, Kind: control.KindQueue, Name: name, Queue: new(control.QueueSpec), At: 1,
-		}}).Queue.Metadata.UID
-		r.live[uid] = l
-		return uid
-	}
-	var now tally
-	look := func(want flows) {
-		t.Helper()
-		reg := r.Registry()
-		if _, got := now.add(r, &reg, func(uint64, status.Live) {}); got != want {
-			t.Errorf("counted %+v, want %+v", got, want)
-		}
-	}
-	old := makeQueue("old", status.Live{In: 1000, Accepted: 900})
-	later := makeQueue("later", status.Live{})
-	delete(r.live, later) // it opens after the first look
-	look(flows{})
-	r.live[old] = status.Live{In: 1003, Accepted: 901}
-	r.live[later] = status.Live{In: 500, Purged: 500}
-	look(flows{in: 3, accepted: 1})
-	fresh := makeQueue("fresh", status.Live{In: 20, Rejected: 6, Released: 2})
-	look(flows{in: 23, accepted: 1, rejected: 6, released: 2})
-
-	delete(r.live, old)
-	look(flows{in: 23, accepted: 1, rejected: 6, released: 2})
-	r.live[old] = status.Live{In: 1010, Accepted: 901}
-	look(flows{in: 30, accepted: 1, rejected: 6, released: 2})
-	r.live[old] = status.Live{In: 1008, Accepted: 901} // it lost its tail
-	look(flows{in: 30, accepted: 1, rejected: 6, released: 2})
-
-	r.apply(control.Command{Mutation: &control.Mutation{
-		Verb: control.Delete, Kind: control.KindQueue, Name: "fresh", At: 1,
-	}})
-	r.apply(control.Command{Rules: 1, Remove: &control.Remove{Kind: control.KindQueue, UID: fresh}})
-	look(flows{in: 30, accepted: 1, rejected: 6, released: 2})
-	if len(now.last) != 2 {
-		t.Errorf("%d queues are remembered", len(now.last))
 	}
 }
 

@@ -10,7 +10,6 @@ import (
 
 // sumsOf emits the default metrics.
 func sumsOf(o *observer, changes *changeLimits, turnedAway func() uint64, options Options) func(emit) {
-	t := tally{node: options.Node}
 	return func(e emit) {
 		reg, health := o.node.Registry(), o.health()
 		v := options.Version
@@ -28,13 +27,16 @@ func sumsOf(o *observer, changes *changeLimits, turnedAway func() uint64, option
 		}
 		emitQuotas(e, reg.Quotas)
 		noticed, waiting := make(map[string]int), make(map[uint64]uint64)
-		sums, flows := t.add(o.node, &reg, func(uid uint64, l status.Live) {
-			emitFirstNotices(e, noticed, &l)
-			if l.DeadLetterTrouble != "" {
-				waiting[uid] = l.Dead
-			}
+		sums := status.SumQueues(reg.Queues, func(yield func(uint64, status.Live) bool) {
+			o.node.Served()(func(uid uint64, l status.Live) bool {
+				emitFirstNotices(e, noticed, &l)
+				if l.DeadLetterTrouble != "" {
+					waiting[uid] = l.Dead
+				}
+				return yield(uid, l)
+			})
 		})
-		emitSums(e, sums, flows)
+		emitSums(e, sums, o.node.Flows())
 		emitWaitingDeadLetters(e, reg.Queues, waiting)
 		emitPhases(e, "weida_connectors", status.SumConnectors(reg.Connectors))
 		emitConnectors(e, o.node.Connectors())
@@ -173,7 +175,7 @@ func emitPhases(e emit, name string, s status.Sums) {
 	}
 }
 
-func emitSums(e emit, s status.Sums, f flows) {
+func emitSums(e emit, s status.Sums, f status.Flows) {
 	emitPhases(e, "weida_queues", s)
 	e.put("weida_queues_served", float64(s.Served))
 	e.put("weida_queues_troubled", float64(s.Troubled))
@@ -189,20 +191,20 @@ func emitSums(e emit, s status.Sums, f flows) {
 	e.put("weida_queues_subscriptions", float64(s.Subscriptions))
 	e.put("weida_queues_consumers", float64(s.Consumers))
 	e.put("weida_queues_producers", float64(s.Producers))
-	e.count("weida_queues_messages_in_total", f.in)
-	e.count("weida_queues_messages_out_total", f.accepted, "accepted")
-	e.count("weida_queues_messages_out_total", f.rejected, "rejected")
-	e.count("weida_queues_messages_out_total", f.purged, "purged")
-	e.count("weida_queues_messages_out_total", f.deadLettered, "dead_lettered")
-	e.count("weida_queues_messages_out_total", f.redriven, "redriven")
-	e.count("weida_queues_messages_out_total", f.expired, "expired")
-	e.count("weida_queues_messages_out_total", f.exhausted, "exhausted")
-	e.count("weida_queues_messages_out_total", f.dropped, "dropped")
-	e.count("weida_queues_messages_out_total", f.streamed, "streamed")
-	e.count("weida_queues_messages_released_total", f.released)
-	e.count("weida_queues_ack_timeouts_total", f.timedOut)
-	e.count("weida_queues_repeats_total", f.repeats)
-	e.count("weida_queues_history_missed_total", f.missed)
+	e.count("weida_queues_messages_in_total", f.In)
+	e.count("weida_queues_messages_out_total", f.Accepted, "accepted")
+	e.count("weida_queues_messages_out_total", f.Rejected, "rejected")
+	e.count("weida_queues_messages_out_total", f.Purged, "purged")
+	e.count("weida_queues_messages_out_total", f.DeadLettered, "dead_lettered")
+	e.count("weida_queues_messages_out_total", f.Redriven, "redriven")
+	e.count("weida_queues_messages_out_total", f.Expired, "expired")
+	e.count("weida_queues_messages_out_total", f.Exhausted, "exhausted")
+	e.count("weida_queues_messages_out_total", f.Dropped, "dropped")
+	e.count("weida_queues_messages_out_total", f.Streamed, "streamed")
+	e.count("weida_queues_messages_released_total", f.Released)
+	e.count("weida_queues_ack_timeouts_total", f.TimedOut)
+	e.count("weida_queues_repeats_total", f.Repeats)
+	e.count("weida_queues_history_missed_total", f.Missed)
 }
 
 // emitConnectors emits the metrics of the connectors that a node runs.

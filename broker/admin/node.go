@@ -36,6 +36,8 @@ type Node interface {
 	Live(uid uint64) (status.Live, bool)
 	// Served yields Live for each queue that the node serves, once and in no order. Live.Leader may be left out.
 	Served() iter.Seq2[uint64, status.Live]
+	// Flows returns what has passed through queues while this node served them, since its start.
+	Flows() status.Flows
 	// Health returns the problems that the node sees in itself.
 	Health() status.Health
 	// OwnHealth is Health without the problems of queues.

@@ -28,6 +28,7 @@ type rig struct {
 	index    uint64
 	asked    []control.Mutation
 	live     map[uint64]status.Live
+	flows    status.Flows
 	health   status.Health
 	counters status.Counters
 	nodes    []control.Node
@@ -201,6 +202,8 @@ func (r *rig) Served() iter.Seq2[uint64, status.Live] {
 	maps.DeleteFunc(served, func(uid uint64, _ status.Live) bool { return r.state.QueueName(uid) == "" })
 	return maps.All(served)
 }
+
+func (r *rig) Flows() status.Flows { return r.flows }
 
 func (r *rig) OwnHealth() status.Health {
 	return status.Health{Alive: r.health.Alive, Ready: r.health.Ready}

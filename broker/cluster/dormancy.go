@@ -73,7 +73,7 @@ func (m *Manager) CloseIdle(q *engine.Queue, s *dormant.Summary, untilDue time.D
 		return false
 	}
 	m.Replicas.host.StopQuietly(q.ID())
-	q.Stop()
+	m.Queues.stop(q)
 	c.stopped(q.Past())
 	if end := q.Group().Status(); end.ReadOnly != nil || uint64(end.Marks.Term) != s.Group.Term ||
 		uint64(end.Marks.Written) != s.Group.Written {

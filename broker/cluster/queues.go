@@ -6,6 +6,7 @@ import (
 	"strings"
 	"sync"
 
+	"weida/broker/api/status"
 	"weida/broker/control"
 	"weida/broker/queue/engine"
 )
@@ -17,6 +18,7 @@ type Queues struct {
 	byUID  map[uint64]*engine.Queue // guarded by mu
 
 	changes changeJournal
+	flows   flowCounter
 }
 
 // Lookup returns the open queue with a name, or nil.
@@ -87,11 +89,20 @@ func (t *Queues) close(q *engine.Queue) {
 	if q == nil {
 		return
 	}
-	q.Stop()
+	t.stop(q)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.removeLocked(q)
 }
+
+// stop stops a queue, and counts what has passed through it.
+func (t *Queues) stop(q *engine.Queue) {
+	q.Stop()
+	t.flows.update(q)
+}
+
+// Flows returns what has passed through the queues while this node led them. The counts never decrease.
+func (t *Queues) Flows() status.Flows { return t.flows.read() }
 
 // use is byGroup for a request. The queue is not closed as idle for some seconds after that.
 func (t *Queues) use(group uint64) *engine.Queue {

@@ -101,7 +101,7 @@ func (r *Replicas) open(k *control.Queue, row *control.Replica, past *engine.Pas
 	}
 	// Session numbers start above those of all earlier incarnations.
 	if err := q.Start(r.self.id.Incarnation << 32); err != nil {
-		q.Group().Stop()
+		r.queues.stop(q)
 		return nil, r.classify(k, row, err)
 	}
 	r.queues.Put(q)
@@ -133,7 +133,7 @@ func (r *Replicas) openLog(k *control.Queue, row *control.Replica, past *engine.
 	var err error
 	if row.Owner {
 		recovery := ownerRecovery(r.dir, k, row, r.cluster, func() uint64 { return q.Counts().In })
-		_, err = r.host.OpenOwner(q.ID(), engine.NewMachine(q), raftstore.OwnerOptions{
+		_, err = r.host.OpenOwner(q.ID(), r.queues.flows.machineOf(q), raftstore.OwnerOptions{
 			Create:    temporary || !row.Made && (k.Status.ObservedGeneration == 0 && !deleting || recovery != nil),
 			Temporary: temporary,
 			Dissolved: true, // the registry says that any earlier Raft group has ended
@@ -174,7 +174,7 @@ func (r *Replicas) openRaft(q *engine.Queue, k *control.Queue, row *control.Repl
 	if !row.Made {
 		o.Stored = func() error { return r.begun.add(q.ID(), id, r.registered) }
 	}
-	_, err = r.host.OpenReplica(q.ID(), engine.NewMachine(q), o)
+	_, err = r.host.OpenReplica(q.ID(), r.queues.flows.machineOf(q), o)
 	return err
 }
 

@@ -83,6 +83,9 @@ func (o *Node) lackingDefaults(queues []control.Queue) map[uint64]bool {
 	return uids
 }
 
+// Flows implements admin.Node.
+func (o *Node) Flows() status.Flows { return o.cluster.Queues.Flows() }
+
 // Served implements admin.Node.
 func (o *Node) Served() iter.Seq2[uint64, status.Live] {
 	return func(yield func(uint64, status.Live) bool) {

@@ -44,6 +44,8 @@ func (IdleNode) OwnHealth() status.Health { return status.Health{} }
 
 func (IdleNode) Served() iter.Seq2[uint64, status.Live] { return maps.All(map[uint64]status.Live{}) }
 
+func (IdleNode) Flows() status.Flows { return status.Flows{} }
+
 func (IdleNode) Waiting() status.Facts { return status.Facts{} }
 
 func (IdleNode) LocalInFull() status.Facts { return status.Facts{} }

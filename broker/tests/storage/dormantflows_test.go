@@ -8,6 +8,7 @@ import (
 
 	"weida/broker/api/status"
 	"weida/broker/client"
+	"weida/broker/control"
 	"weida/broker/tests/internal/rig"
 	"weida/fuzz/testbed/inprocess"
 	"weida/fuzz/testbed/relay"
@@ -47,7 +48,7 @@ func TestMessageIsCountedByOneNode(t *testing.T) {
 		c.wantClosed("other", "q", "unscraped")
 		r.Network.Set(relay.Faults{Cut: relay.Isolate(0, true)})
 		time.Sleep(8 * time.Second)
-		want(2, "while a follower answers for the leader")
+		want(3, "while a follower answers for the leader")
 
 		r.Network.Set(relay.Faults{})
 		c.awaitHealthy()
@@ -62,5 +63,50 @@ func TestMessageIsCountedByOneNode(t *testing.T) {
 			c.store("q", client.Message{})
 			want(before+uint64(i)+1, "after a message for "+name)
 		}
+	})
+}
+
+// No scrape sees the queue between the events.
+func TestCountersNeedNoScrape(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		c := newClosingCluster(t)
+		want := func(messages uint64, when string) {
+			t.Helper()
+			if got := c.scrapeEntered(); got != messages {
+				t.Errorf("%s, the nodes have counted %d of %d messages", when, got, messages)
+			}
+		}
+		want(2, "at the first scrape")
+		for _, name := range []string{"n2", "n3", "n1"} {
+			spec := c.spec()
+			spec.Placement.PreferredLeader = name
+			c.MakeQueue("q", spec)
+			c.AwaitLive("q", name+" leads", func(l status.Live) bool { return l.Leader == name })
+			c.store("q", client.Message{})
+		}
+		want(5, "after three transfers")
+		for range 2 {
+			c.store("q", client.Message{})
+			c.wantClosed("other", "q")
+		}
+		want(7, "after two closings")
+		c.MakeQueue("brief", control.QueueSpec{Replicas: 1})
+		c.store("brief", client.Message{})
+		conn := c.Client()
+		c.Consume(conn, "brief", 1)
+		conn.Close()
+		c.Change(control.Mutation{Verb: control.Delete, Kind: control.KindQueue, Name: "brief"})
+		c.Until("the queue is gone", func() bool { return len(c.Any().Registry().Queues) == 2 })
+		want(8, "after a deletion")
+
+		c.MakeQueue("owned", control.QueueSpec{Replicas: 1})
+		c.store("owned", client.Message{})
+		c.stopAll()
+		c.startAll()
+		c.awaitHealthy()
+		c.store("owned", client.Message{})
+		c.store("q", client.Message{})
+		want(2, "after a start")
 	})
 }
