@@ -316,7 +316,7 @@ func (m *Manager) Start(l *endpoint.Listener) {
 		m.tasks.run(m.bootstrap)
 		m.tasks.run(m.linker.run)
 		m.tasks.run(m.leaveIfStale)
-		m.tasks.run(func(ctx context.Context) { m.members.run(ctx, m.Registry, &m.membership, m.Peers.named) })
+		m.tasks.run(func(ctx context.Context) { m.members.run(ctx, m.Registry, &m.membership, m.Peers) })
 	}
 	m.tasks.run(m.Registry.Reconcile)
 }
@@ -558,6 +558,9 @@ func (m *Manager) CatchUp(ctx context.Context) bool { return m.Peers == nil || m
 //
 // Use it to decide what to write or send, never what to decode: another node may learn of a raise first.
 func (m *Manager) Version() uint32 { return m.versions.version() }
+
+// LastHeld reports whether another member held the cluster version when this node last had a link to it.
+func (m *Manager) LastHeld(n *control.Node) bool { return m.members.lastHeld(m.Peers.links, n) }
 
 // Vacated is closed when this node is being removed, and has no queues or connectors left. The other nodes will soon
 // refuse it.

@@ -256,7 +256,7 @@ func (o *Node) askForFacts(ctx context.Context, ask func(node uint64) (*status.F
 		facts, err := ask(node.Number())
 		if peers := o.cluster.Peers; err != nil && peers != nil {
 			err = cmp.Or(peers.Links().Outdated(raftstore.NodeID(node.Number())), err)
-			f.LastHeld = peers.Links().LastHeld(raftstore.NodeID(node.Number()))
+			f.LastHeld = o.cluster.LastHeld(node)
 		}
 		switch {
 		case err != nil:

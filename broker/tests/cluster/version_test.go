@@ -213,9 +213,35 @@ func TestHolderThatIsDownIsNotRemoved(t *testing.T) {
 		r.Check(remove("n4"))
 
 		r.Start(3)
+		r.Restart(0)
+		time.Sleep(10 * time.Second)
+		if err := remove("n5"); !adminclient.HasCode(err, wire.Unsafe) || !strings.Contains(err.Error(), "held") {
+			t.Errorf("after a restart of the answering node, the removal of the holder ends with %v", err)
+		}
 		rig.Holding(&r.Configs[1])
 		r.Restart(1)
 		time.Sleep(10 * time.Second)
 		r.Check(remove("n5"))
+	})
+}
+
+// A node remembers across its restart that a hold has ended.
+func TestFormerHolderThatIsDownIsRemoved(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r := rig.NewCluster(t, 5, rig.Holding, inprocess.AdminPort)
+		r.Registered(0)
+		time.Sleep(10 * time.Second)
+		r.Stop(4) // the version cannot rise without it
+		for i := range 4 {
+			r.Configs[i].HoldVersion = 0
+			r.Restart(i)
+		}
+		time.Sleep(10 * time.Second)
+		r.Stop(0, 3)
+		r.Start(0)
+		time.Sleep(10 * time.Second)
+		_, err := r.Admin(0).ChangeNode(r.Ctx, control.NodeRemove, "n4", adminclient.ChangeOptions{DryRun: true})
+		r.Check(err)
 	})
 }
