@@ -25,6 +25,7 @@ type Node interface {
 	// EmptyQueues returns those of some queues that are dormant and as described. It opens no replica.
 	EmptyQueues(ctx context.Context, queues []status.EmptyQueue) []status.EmptyQueue
 	// RegistryOfName suffices to show the queue or the exchange with a name. Its cost does not depend on the others.
+	// The name "" selects none.
 	RegistryOfName(name string) status.Registry
 	// Changes returns the changes after a version, as control.State.Changes does.
 	Changes(after uint64, most int) status.Changes

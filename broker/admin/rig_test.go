@@ -10,6 +10,7 @@ import (
 	"net/http/httptest"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"weida/broker/admin/admintest"
@@ -22,6 +23,8 @@ type rig struct {
 	admintest.IdleNode
 	t *testing.T
 	h http.Handler
+
+	wholeCopies atomic.Int64 // calls of Registry
 
 	mu       sync.Mutex
 	state    *control.State
@@ -158,6 +161,11 @@ func (r *rig) Transfer(_ context.Context, group, to uint64, _ bool) error {
 }
 
 func (r *rig) Registry() status.Registry {
+	r.wholeCopies.Add(1)
+	return r.RegistryOfName("")
+}
+
+func (r *rig) RegistryOfName(string) status.Registry {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return status.Registry{
@@ -166,13 +174,11 @@ func (r *rig) Registry() status.Registry {
 	}
 }
 
-func (r *rig) Nodes() []control.Node { return r.Registry().Nodes }
+func (r *rig) Nodes() []control.Node { return r.RegistryOfName("").Nodes }
 
 func (r *rig) GroupFacts(context.Context, uint64) []status.Facts {
 	return append([]status.Facts{r.local}, r.others...)
 }
-
-func (r *rig) RegistryOfName(string) status.Registry { return r.Registry() }
 
 func (r *rig) QueueFacts(ctx context.Context, _ []uint64) []status.Facts { return r.GroupFacts(ctx, 0) }
 

@@ -36,7 +36,7 @@ func (s *overviewRoutes) activity(c *httpapi.Call) (status.Activity, error) {
 }
 
 func (s *overviewRoutes) queueActivity(c *httpapi.Call) (status.Activity, error) {
-	reg := s.node.Registry()
+	reg := s.node.RegistryOfName(c.Name)
 	i, ok := queues.find(&reg, c.Name)
 	if !ok {
 		return status.Activity{}, queues.notFound(c.Name)

@@ -183,7 +183,7 @@ func (s *infoRoutes) authorities(w http.ResponseWriter, c *httpapi.Call) error {
 }
 
 func (s *infoRoutes) members(c *httpapi.Call) (status.MemberList, error) {
-	reg := s.node.Registry()
+	reg := s.node.RegistryOfName("")
 	list := status.MemberList{
 		ResourceVersion: reg.Version, Members: []status.MemberAddress{}, ClusterAdmin: c.Caller.Who.IsAdmin(),
 	}

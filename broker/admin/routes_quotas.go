@@ -55,7 +55,7 @@ func (s *resourceRoutes) quotaWarnings(c *httpapi.Call, m *control.Mutation) (wa
 	}
 	var used control.QuotaAmounts
 	s.node.ReadState(func(state *control.State) { used = state.QuotaCounts(*m.Quota) })
-	for _, q := range s.node.Registry().Quotas {
+	for _, q := range s.node.RegistryOfName("").Quotas {
 		if q.Spec.Match == m.Quota.Match && q.Status.Used != nil {
 			used.Bytes = q.Status.Used.Bytes
 		}

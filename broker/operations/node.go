@@ -139,7 +139,7 @@ func (o *Node) Registry() status.Registry { return o.withQuotaBytes(o.registry.C
 // RegistryOfName implements admin.Node.
 func (o *Node) RegistryOfName(name string) (reg status.Registry) {
 	o.registry.Read(func(s *control.State) { reg = status.RegistryOfName(s, name) })
-	return reg
+	return o.withQuotaBytes(reg)
 }
 
 // Moved implements admin.Node.

@@ -58,7 +58,10 @@ func (r *request) definedHosts() *accounts.Store {
 // placeOf spells the host as its creation has, which may be with a slash at the start.
 func (r *request) placeOf(full, declaredIn string) place {
 	p := placeOf(full, declaredIn)
-	p.Host = r.localHosts().NameOf(p.prefix)
+	if r.hostNames == nil {
+		r.hostNames = r.definedHosts()
+	}
+	p.Host = r.hostNames.NameOf(p.prefix)
 	return p
 }
 
@@ -153,7 +156,7 @@ func (r *request) findHost() error {
 	if r.host == "" || exists() {
 		return nil
 	}
-	r.hostsKnown = nil
+	r.hostsKnown, r.hostNames = nil, nil
 	if err := r.catchUp(); err != nil || exists() {
 		return err
 	}

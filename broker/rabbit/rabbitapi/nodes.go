@@ -51,7 +51,7 @@ func processOf(f *status.Facts) *process {
 // nodeName returns the name of the node in the path. Agents make up a name such as rabbit@HOST. HOST is then a node's
 // name, the host of its address, or the host at which the request has reached this node.
 func (r *request) nodeName() string {
-	nodes := r.o.Node.Registry().Nodes
+	nodes := r.o.Node.RegistryOfName("").Nodes
 	exists := func(name string) bool {
 		return slices.ContainsFunc(nodes, func(n control.Node) bool { return n.Metadata.Name == name })
 	}
@@ -103,7 +103,7 @@ func (r *request) askNodes() (list []node) {
 	defer cancel()
 	for _, f := range r.o.Node.GroupFacts(ctx, status.ControlID) {
 		n := node{Name: f.Name, Type: "disc", Running: f.Why == "", process: processOf(&f)}
-		n.Draining = slices.ContainsFunc(r.o.Node.Registry().Nodes, func(m control.Node) bool {
+		n.Draining = slices.ContainsFunc(r.o.Node.RegistryOfName("").Nodes, func(m control.Node) bool {
 			return m.Number() == f.Node && m.Status.State == control.NodeDraining
 		})
 		if d := f.Disk; d != nil {

@@ -39,7 +39,7 @@ func policyRoutes(path string, operator bool) []route {
 
 // storedPolicies returns those of the request's virtual host, or of all.
 func (r *request) storedPolicies(operator bool) (list []policy) {
-	for _, d := range r.o.Node.Registry().Definitions {
+	for _, d := range r.o.Node.RegistryOfName("").Definitions {
 		prefix, _ := rabbitspec.PrefixOf(d.Spec.VirtualHost) // an invalid host has no policy that counts
 		if d.Spec.Type != control.PolicyType(operator) || (r.host != "" && prefix != r.prefix) {
 			continue

@@ -191,7 +191,7 @@ type queueView struct {
 
 func (r *request) newQueueView() *queueView {
 	v := &queueView{nodes: make(map[uint64]string)}
-	for _, n := range r.o.Node.Registry().Nodes {
+	for _, n := range r.o.Node.RegistryOfName("").Nodes {
 		v.nodes[n.Number()] = n.Metadata.Name
 	}
 	return v

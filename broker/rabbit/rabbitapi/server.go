@@ -30,6 +30,7 @@ import (
 // Node is what the routes need of a node. Package operations implements it.
 type Node interface {
 	Registry() status.Registry
+	RegistryOfName(name string) status.Registry
 	ReadState(f func(*control.State))
 	CatchUp(ctx context.Context) bool
 	QueueCounts(ctx context.Context, uid uint64) (status.QueueCounts, error)
@@ -87,6 +88,7 @@ type request struct {
 	pace  pacer
 
 	hostsKnown *accounts.Store // see localHosts
+	hostNames  *accounts.Store // see placeOf
 
 	// From the path. host is "" if it has none.
 	host, prefix, name, unit, user, target, key string
