@@ -54,7 +54,7 @@ type Entry struct {
 	Name string
 	// Size is the length of a regular file in bytes, 0 for anything else.
 	Size int64
-	// Allocated is the space the file takes on disk in bytes.
+	// Allocated is the space the file takes on disk in bytes. It may be 0 for a directory.
 	Allocated int64
 	// Kind is Regular, Directory or Other (a link, device, socket: never opened, never followed).
 	Kind Kind

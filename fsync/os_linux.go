@@ -79,6 +79,10 @@ func (osFS) List(name string) ([]Entry, error) {
 	}
 	list := make([]Entry, 0, len(des))
 	for _, de := range des {
+		if de.IsDir() { // reading the inodes of 100,000 logs would delay a start
+			list = append(list, Entry{Name: de.Name(), Kind: Directory})
+			continue
+		}
 		info, err := de.Info()
 		if errors.Is(err, fs.ErrNotExist) {
 			continue // removed since the directory was read

@@ -10,6 +10,8 @@ import (
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"weida/internal/host/mount"
 )
 
 // syncfs alone is not proof of durability on any file system that the store runs on:
@@ -188,6 +190,9 @@ func (o *osDir) hasMountBelow() bool {
 	if !known {
 		return true
 	}
+	if o.lacksMountPoints() {
+		return false // the walk would read the directory of every log
+	}
 	found := false
 	// The separator makes the walk follow a root that is a symbolic link.
 	err := filepath.WalkDir(o.name+string(filepath.Separator), func(_ string, e iofs.DirEntry, err error) error {
@@ -204,6 +209,17 @@ func (o *osDir) hasMountBelow() bool {
 		return err
 	})
 	return found || err != nil
+}
+
+// lacksMountPoints reports whether the kernel's list of mounts shows that nothing is mounted below o.
+func (o *osDir) lacksMountPoints() bool {
+	path, err := filepath.EvalSymlinks(o.name)
+	if err == nil && !filepath.IsAbs(path) {
+		var working string
+		working, err = unix.Getwd() // unlike os.Getwd, it has no symbolic links
+		path = filepath.Join(working, path)
+	}
+	return err == nil && mount.NoneBelow(path)
 }
 
 // deviceID remembers which file system an open file is on.

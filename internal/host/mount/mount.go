@@ -66,6 +66,17 @@ func parse(text string, id uint64) (m Mount, found bool) {
 	return m, false
 }
 
+// anyBelow reports whether the text of a mountinfo has a mount point below a directory.
+func anyBelow(text, dir string) bool {
+	prefix := strings.TrimSuffix(dir, "/") + "/"
+	for line := range strings.Lines(text) {
+		if a := strings.Split(line, " "); len(a) < 6 || strings.HasPrefix(unescape(a[4]), prefix) {
+			return true
+		}
+	}
+	return false
+}
+
 // unescape reads the octal escapes of a mountinfo.
 func unescape(s string) string {
 	return strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`).Replace(s)

@@ -25,6 +25,14 @@ func TestParse(t *testing.T) {
 	}
 }
 
+func TestAnyBelow(t *testing.T) {
+	for dir, want := range map[string]bool{"/": true, "/mnt": true, "/mnt/my": false, "/mnt/my disk": false, "/fa": false} {
+		if anyBelow(mountinfo, dir) != want {
+			t.Errorf("a mount below %s: want %v", dir, want)
+		}
+	}
+}
+
 func TestVolatile(t *testing.T) {
 	for id, want := range map[uint64]string{22: "", 36: "nobarrier", 37: "tmpfs", 38: "zram0", 39: "volatile", 40: ""} {
 		m, _ := parse(mountinfo, id)

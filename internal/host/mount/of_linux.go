@@ -26,3 +26,13 @@ func Of(path string) (Mount, error) {
 	}
 	return m, nil
 }
+
+// NoneBelow reports whether it is certain that nothing is mounted below a directory. The path must be absolute, and
+// without symbolic links.
+func NoneBelow(dir string) bool {
+	if _, err := Of(dir); err != nil {
+		return false
+	}
+	text, err := input.ReadFile("/proc/self/mountinfo", mountinfoMax)
+	return err == nil && !anyBelow(string(text), dir)
+}
