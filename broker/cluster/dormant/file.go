@@ -40,8 +40,15 @@ type File struct {
 func (f *File) Load() (map[uint64]*Summary, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	summaries := make(map[uint64]*Summary)
+	last := make(map[uint64]int) // line numbers; decoding a replaced line costs more than reading the file twice
+	if err := f.read(func(uid uint64, _ []byte) { last[uid] = f.lines }); err != nil {
+		return nil, err
+	}
+	summaries := make(map[uint64]*Summary, len(last))
 	err := f.read(func(uid uint64, text []byte) {
+		if last[uid] != f.lines {
+			return
+		}
 		if s := new(Summary); json.Unmarshal(text, s) == nil {
 			summaries[uid] = s
 		}
@@ -50,6 +57,7 @@ func (f *File) Load() (map[uint64]*Summary, error) {
 }
 
 // read yields the intact lines in their order. The file has a kilobyte for each replica, so it is not read at once.
+// A text is valid only until yield returns.
 func (f *File) read(yield func(uid uint64, text []byte)) error {
 	f.lines = 0
 	file, err := f.Dir.FS.Open(filepath.Join(f.Dir.Path, FileName), fsync.ReadOnly)
@@ -58,19 +66,24 @@ func (f *File) read(yield func(uid uint64, text []byte)) error {
 	} else if err != nil {
 		return err
 	}
-	r := bufio.NewReaderSize(io.NewSectionReader(file, 0, math.MaxInt64), 1<<20)
-	for {
-		line, err := r.ReadBytes('\n')
-		if errors.Is(err, io.EOF) {
-			return file.Close()
-		} else if err != nil {
-			return errors.Join(err, file.Close())
-		}
+	lines := bufio.NewScanner(io.NewSectionReader(file, 0, math.MaxInt64))
+	lines.Buffer(make([]byte, 1<<20), math.MaxInt)
+	lines.Split(wholeLine)
+	for lines.Scan() {
 		f.lines++
-		if uid, text, ok := parseLine(line); ok {
+		if uid, text, ok := parseLine(lines.Bytes()); ok {
 			yield(uid, text)
 		}
 	}
+	return errors.Join(lines.Err(), file.Close())
+}
+
+// wholeLine is a bufio.SplitFunc that keeps the newline. It drops a last line that has none.
+func wholeLine(data []byte, _ bool) (int, []byte, error) {
+	if n := bytes.IndexByte(data, '\n') + 1; n > 0 {
+		return n, data[:n], nil
+	}
+	return 0, nil, nil
 }
 
 func appendLine(b []byte, uid uint64, text []byte) []byte {
