@@ -100,8 +100,8 @@ func (n *Node) open() (err error) {
 	}
 	n.cluster, err = cluster.New(cluster.Config{
 		Dir: dir, Store: n.storage.store, Key: n.Fingerprint(), Name: c.Name, Seeds: c.Seeds, Number: c.Number,
-		Cluster: c.Cluster,
-		Join:    c.Join, Advertise: c.Advertise, ListenAddress: c.Listen, Admin: c.Admin, RaftStreams: c.Consensus.Streams,
+		Cluster: c.Cluster, Boot: n.storage.boot,
+		Join: c.Join, Advertise: c.Advertise, ListenAddress: c.Listen, Admin: c.Admin, RaftStreams: c.Consensus.Streams,
 		MaxVersion: c.test.VersionLimit, Connectors: c.Connectors, Drivers: c.Drivers, AbsentTimeout: c.test.Absent,
 		Listen: n.listen, Client: n.clientOptions, Observe: n.latency.Record, Zone: c.Zone, WallClock: c.test.WallClock,
 		Volatile: c.refusedAsVolatile, Hold: c.holds(), FirstEntries: c.test.FirstEntries,

@@ -28,6 +28,7 @@ type storage struct {
 	store   *wal.Store
 	host    *raftstore.Host
 
+	boot        segment.Boot
 	descriptors int         // the process's limit of open files
 	probing     atomic.Bool // probe is running
 }
@@ -45,6 +46,7 @@ func (s *storage) open(c *Config) error {
 	if err != nil {
 		return err
 	}
+	s.boot = boot
 	if s.descriptors, err = fsync.DescriptorLimit(); err != nil {
 		return err
 	}
@@ -57,7 +59,7 @@ func (s *storage) open(c *Config) error {
 	}})
 	s.flusher.Start()
 	s.store, err = wal.OpenStore(c.test.Files, c.Dir, wal.Options{
-		Flusher: s.flusher, Boot: segment.Boot(boot), SegmentBytes: c.test.SegmentBytes,
+		Flusher: s.flusher, Boot: s.boot, SegmentBytes: c.test.SegmentBytes,
 		OpenFiles:   logDescriptors(s.descriptors),
 		Keep:        slices.Concat(c.Keep, cluster.Files(), []string{spareKeyFile, sso.File, exchange.OutdatedFile}),
 		Watermarks:  c.watermarks(),

@@ -79,6 +79,7 @@ func (m *Manager) CloseIdle(q *engine.Queue, s *dormant.Summary, untilDue time.D
 		uint64(end.Marks.Written) != s.Group.Written {
 		m.closed.withdraw(s) // a message of Raft came before the stop
 	}
+	m.recordTails(s)
 	return true
 }
 

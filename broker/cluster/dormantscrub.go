@@ -23,7 +23,22 @@ const (
 	// Above dormantScrubMany logs it is five times as long, so that a pass over idle queues takes little of a processor.
 	// A pass over 100,000 then still ends within a day.
 	dormantScrubMany = 1000
+	// tailCheckPause is the time between two tails that are read after a start. 100,000 take about half an hour.
+	tailCheckPause = 20 * time.Millisecond
 )
+
+// checkTails reads the tails that the start has trusted. It opens a replica whose files were removed or put back.
+func (m *Manager) checkTails(ctx context.Context, summaries []*dormant.Summary) {
+	for i, s := range summaries {
+		summaries[i] = nil // the replica may open, and its summary is then garbage
+		if m.closed.untouched(s) && !m.c.Store.HasTail(raftstore.GroupID(s.Group.ID), s.Tail) {
+			m.closed.withdraw(s)
+		}
+		if !wait.Sleep(ctx, tailCheckPause) {
+			return
+		}
+	}
+}
 
 // scrubDormant verifies the dormant logs until ctx ends.
 func (m *Manager) scrubDormant(ctx context.Context) {

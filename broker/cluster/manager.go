@@ -26,6 +26,7 @@ import (
 	"weida/broker/wire"
 	"weida/internal/host/wait"
 	"weida/raftstore"
+	"weida/segment"
 	"weida/wal"
 )
 
@@ -33,7 +34,7 @@ import (
 func Files() []string {
 	return []string{
 		joinedFile, membersFile, begunFile, versionFile, divergedFile, recovery.RecordFile, recovery.FencedFile, restoredFile,
-		dormant.FileName,
+		dormant.FileName, dormant.TailsName,
 	}
 }
 
@@ -41,6 +42,7 @@ func Files() []string {
 type Config struct {
 	Dir   datadir.Dir
 	Store *wal.Store
+	Boot  segment.Boot // as in wal.Options
 	Key   endpoint.Fingerprint
 	Name  string
 	Zone  string
@@ -177,7 +179,7 @@ func New(c Config) (_ *Manager, err error) {
 	m.Replicas = &Replicas{
 		self: m.self, dir: c.Dir, store: c.Store, registry: m.Registry, queues: m.Queues, alone: m.Peers == nil,
 		version: m.versions.version, observe: c.Observe, moveDue: m.Movers.due, unused: m.watchLifetime,
-		clocks: m.Clocks, cluster: m.ID(),
+		clocks: m.Clocks, cluster: m.ID(), tails: dormant.NewTails(c.Store, c.Boot),
 		changed: func(uid uint64) {
 			m.Registry.Wake(uid)
 			m.Revocations.schedule(uid)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"weida/broker/cluster/clocks"
+	"weida/broker/cluster/dormant"
 	"weida/broker/cluster/registry"
 	"weida/broker/control"
 	"weida/broker/control/clusterid"
@@ -26,6 +27,7 @@ type Replicas struct {
 	self     *self
 	dir      datadir.Dir
 	store    *wal.Store
+	tails    *dormant.Tails
 	host     *raftstore.Host
 	registry *registry.Registry
 	queues   *Queues
@@ -111,6 +113,9 @@ func (r *Replicas) open(k *control.Queue, row *control.Replica, past *engine.Pas
 // openLog opens a queue's group and replays its log.
 func (r *Replicas) openLog(k *control.Queue, row *control.Replica, past *engine.Past) (*engine.Queue, error) {
 	if err := r.Diverged(k); err != nil {
+		return nil, err
+	}
+	if err := r.tails.Withdraw(k.Metadata.UID); err != nil {
 		return nil, err
 	}
 	q := engine.New(engine.Options{

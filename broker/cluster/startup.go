@@ -1,7 +1,9 @@
 package cluster
 
 import (
+	"context"
 	"runtime"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -34,13 +36,13 @@ func (m *Manager) listReplicas() {
 func (m *Manager) OpenQueues() {
 	m.closed.allow() // requests do not wait for the summaries
 	watch := newDormancyWatch(m)
-	summaries := m.loadSummaries()
+	summaries, trusted := m.loadSummaries(), m.Replicas.tails.Load()
 	var next atomic.Int64
 	var workers sync.WaitGroup
 	for range min(m.closed.workers, len(m.startOrder)) {
 		workers.Go(func() { // a goroutine for each queue would have to grow its stack anew
 			for i := next.Add(1) - 1; i < int64(len(m.startOrder)); i = next.Add(1) - 1 {
-				m.startReplica(m.startOrder[i], summaries[m.startOrder[i]], watch.cluster)
+				m.startReplica(m.startOrder[i], summaries[m.startOrder[i]], watch.cluster, trusted)
 				runtime.Gosched() // requests need the CPUs too
 			}
 		})
@@ -49,9 +51,13 @@ func (m *Manager) OpenQueues() {
 	m.startOrder = nil
 	m.closed.awaited.Wait()
 	m.endOpening()
-	if count := m.DormantSet.Len(); count > 0 {
-		m.c.Dir.Log.Info("the replicas of idle queues stay closed until they are needed", "replicas", count)
+	all := m.AllDormant()
+	if len(all) > 0 {
+		m.c.Dir.Log.Info("the replicas of idle queues stay closed until they are needed", "replicas", len(all))
 	}
+	m.recordTails(all...)
+	unread := slices.DeleteFunc(all, func(s *dormant.Summary) bool { return !trusted.Has(s) })
+	m.tasks.run(func(ctx context.Context) { m.checkTails(ctx, unread) })
 	m.tasks.run(watch.run)
 	m.tasks.run(m.scrubDormant)
 }
@@ -79,9 +85,9 @@ func (m *Manager) loadSummaries() map[uint64]*dormant.Summary {
 }
 
 // startReplica opens a replica, or leaves it dormant. summary may be nil.
-func (m *Manager) startReplica(uid uint64, summary *dormant.Summary, cluster uint64) {
+func (m *Manager) startReplica(uid uint64, summary *dormant.Summary, cluster uint64, trusted dormant.Trusted) {
 	switch {
-	case summary != nil && summary.Cluster == cluster && m.holdsAtStart(summary):
+	case summary != nil && summary.Cluster == cluster && m.holdsAtStart(summary) && m.hasTail(summary, trusted):
 		m.closed.startDormant(summary, summary.UntilDue(m.Clocks.Latest()))
 	case m.Queues.Len() >= m.openMax():
 		m.closed.startLater(uid)
@@ -90,12 +96,27 @@ func (m *Manager) startReplica(uid uint64, summary *dormant.Summary, cluster uin
 	}
 }
 
-// holdsAtStart reports whether a queue's record and log are as a summary says, and no deadline is near.
+// holdsAtStart reports whether a queue's record is as a summary says, and no deadline is near.
 func (m *Manager) holdsAtStart(s *dormant.Summary) bool {
 	k, exists := m.Registry.QueueOf(s.Group.ID)
 	return exists && k.Metadata.ResourceVersion == s.Version && s.UntilDue(m.Clocks.Latest()) > dormant.OpensAhead &&
-		m.Replicas.opensUndecided(&k) && m.Replicas.Diverged(&k) == nil &&
-		m.c.Store.HasTail(raftstore.GroupID(s.Group.ID), s.Tail)
+		m.Replicas.opensUndecided(&k) && m.Replicas.Diverged(&k) == nil
+}
+
+// hasTail reports whether a log is as a summary says. It does not read a log whose tail is trusted.
+func (m *Manager) hasTail(s *dormant.Summary, trusted dormant.Trusted) bool {
+	g := raftstore.GroupID(s.Group.ID)
+	if exists, _ := m.c.Store.HasLog(g); exists && trusted.Has(s) {
+		return true
+	}
+	return m.c.Store.HasTail(g, s.Tail)
+}
+
+// recordTails lets the next start trust the tails of those replicas that are still dormant.
+func (m *Manager) recordTails(summaries ...*dormant.Summary) {
+	if err := m.Replicas.tails.Add(m.closed.untouched, summaries...); err != nil {
+		m.c.Dir.Log.Warn("cannot record closed logs; the next start reads them", "file", dormant.TailsName, "err", err)
+	}
 }
 
 // startDormant makes a replica of the start dormant, unless somebody has asked for it.

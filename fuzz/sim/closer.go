@@ -7,6 +7,7 @@ import (
 	"weida/broker/cluster/dormant"
 	"weida/broker/queue/engine"
 	"weida/raftstore"
+	"weida/segment"
 )
 
 // As in broker/operations.
@@ -15,9 +16,13 @@ const (
 	closeTries   = 10
 )
 
+// checkTailAfter is long, because a node with many replicas takes long to read all tails.
+const checkTailAfter = 60 * second
+
 // closer closes the unused replicas of one incarnation of a node, and has its reconciler open them again.
 type closer struct {
 	n      *node
+	tails  *dormant.Tails
 	closed map[uint64]*closedReplica // by uid, until the reconciler opens it
 	uses   map[*replica]lastUse
 }
@@ -35,20 +40,45 @@ type lastUse struct {
 	written raftstore.Index
 }
 
-func newCloser(n *node) *closer { return &closer{n: n, closed: map[uint64]*closedReplica{}} }
+func newCloser(n *node) *closer {
+	tails := dormant.NewTails(n.store, segment.Boot(n.disk.BootID()))
+	return &closer{n: n, tails: tails, closed: map[uint64]*closedReplica{}}
+}
 
 // start leaves the replicas closed whose summaries still hold.
 func (c *closer) start() {
-	n := c.n
+	n, trusted := c.n, c.tails.Load()
+	var all []*dormant.Summary
 	for _, uid := range sortedKeys(n.summaries) {
-		s := n.summaries[uid]
+		s, g := n.summaries[uid], raftstore.GroupID(uid)
+		exists, _ := n.store.HasLog(g)
 		if c.matchesRegistry(s) && s.UntilDue(n.wallClock()) > dormant.OpensAhead &&
-			n.store.HasTail(raftstore.GroupID(uid), s.Tail) {
+			((exists && trusted.Has(s)) || n.store.HasTail(g, s.Tail)) {
 			n.stats.rule(closedAtStart)
-			c.add(s)
+			all = append(all, s)
+			if closed := c.add(s); trusted.Has(s) {
+				n.schedule(checkTailAfter, func() { c.checkTail(closed) })
+			}
 		}
 	}
+	c.recordTails(all...)
 	c.run()
+}
+
+// checkTail reads a tail that the start has trusted.
+func (c *closer) checkTail(closed *closedReplica) {
+	if c.untouched(closed.Summary) && !c.n.store.HasTail(raftstore.GroupID(closed.Group.ID), closed.Tail) {
+		c.withdraw(closed, openedByComparison)
+	}
+}
+
+func (c *closer) untouched(s *dormant.Summary) bool {
+	closed := c.dormant(s.Group.ID)
+	return closed != nil && closed.Summary == s
+}
+
+func (c *closer) recordTails(summaries ...*dormant.Summary) {
+	_ = c.tails.Add(c.untouched, summaries...) // the next start then reads the logs
 }
 
 func (c *closer) matchesRegistry(s *dormant.Summary) bool {
@@ -92,11 +122,15 @@ func (c *closer) withdraw(closed *closedReplica, why rule) {
 }
 
 // reopen is called before the log of a replica is opened.
-func (c *closer) reopen(r *replica) {
+func (c *closer) reopen(r *replica) error {
+	if err := c.tails.Withdraw(uint64(r.id)); err != nil {
+		return err
+	}
 	if closed := c.closed[uint64(r.id)]; closed != nil && closed.past != nil {
 		r.queue.Continue(closed.past)
 	}
 	delete(c.closed, uint64(r.id))
+	return nil
 }
 
 // run closes the unused leaders and owners, and compares the summaries with the registry and the other members.
@@ -146,6 +180,7 @@ func (c *closer) close(r *replica) bool {
 	if end := r.queue.Group().Status(); end.ReadOnly != nil || compareEnd(end.Marks, s) != 0 {
 		c.withdraw(closed, openedByPeer)
 	}
+	c.recordTails(s)
 	n.wake()
 	return true
 }

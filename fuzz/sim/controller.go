@@ -145,7 +145,9 @@ func (c *controller) Ensure(k control.Queue) (bool, error) {
 	if r == nil || r.queue.Owned() != row.Owner || r.queue.Replica() != row.Replica {
 		c.n.closeReplica(r)
 		r = newReplica(c.n, k, row)
-		c.n.closer.reopen(r)
+		if err := c.n.closer.reopen(r); err != nil {
+			return false, c.failed(fmt.Sprintf("withdraw the tail of g%d", k.Metadata.UID), err)
+		}
 		if err := r.open(k, row); err != nil {
 			if errors.Is(err, fsync.ErrPoisoned) {
 				c.n.check.flushFailed(c.n, r.id)

@@ -113,7 +113,7 @@ func (n *node) boot() {
 	n.ringBytes = n.drawRingBytes()
 	n.store, err = wal.OpenStore(n.fs, dataDir, wal.Options{
 		Flusher: n.flush, Boot: segment.Boot(n.disk.BootID()), SegmentBytes: segmentBytes,
-		Watermarks: n.watermarks(), RedoBytes: n.ringBytes, Event: n.storeEvent,
+		Watermarks: n.watermarks(), RedoBytes: n.ringBytes, Event: n.storeEvent, Keep: []string{dormant.TailsName},
 	})
 	if err != nil {
 		n.bootFailed(err)

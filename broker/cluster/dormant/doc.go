@@ -23,6 +23,9 @@
 // A summary is also recorded for an idle replica that is still open. At the next start, each replica whose summary
 // still holds is dormant.
 //
+// That start reads the tail of each log, unless the previous process has left the log closed (tails.go). Such a tail is
+// read later, in case an operator has removed or put back files.
+//
 // # Opening
 //
 // These events end the dormancy:
