@@ -23,8 +23,9 @@ const (
 	// Above dormantScrubMany logs it is five times as long, so that a pass over idle queues takes little of a processor.
 	// A pass over 100,000 then still ends within a day.
 	dormantScrubMany = 1000
-	// tailCheckPause is the time between two tails that are read after a start. 100,000 take about half an hour.
-	tailCheckPause = 20 * time.Millisecond
+	// After a start, tailsPerCheck tails are read in each tailCheckEvery. 100,000 take about half an hour.
+	tailsPerCheck  = 25
+	tailCheckEvery = 500 * time.Millisecond
 )
 
 // checkTails reads the tails that the start has trusted. It opens a replica whose files were removed or put back.
@@ -34,7 +35,7 @@ func (m *Manager) checkTails(ctx context.Context, summaries []*dormant.Summary) 
 		if m.closed.untouched(s) && !m.c.Store.HasTail(raftstore.GroupID(s.Group.ID), s.Tail) {
 			m.closed.withdraw(s)
 		}
-		if !wait.Sleep(ctx, tailCheckPause) {
+		if (i+1)%tailsPerCheck == 0 && !wait.Tick(ctx, tailCheckEvery) {
 			return
 		}
 	}
