@@ -389,3 +389,31 @@ func TestBacklogIsLeftAlone(t *testing.T) {
 		})
 	}
 }
+
+// A state without bodies, like that of the control group, is written again only when that frees as much as it takes.
+func TestLargeStateWaitsForAsManyCommands(t *testing.T) {
+	r := &rig{t: t, disk: memfs.New(), opts: HostOptions{Shards: 1}}
+	r.wal.SegmentBytes = 512 << 10
+	r.boot()
+	m := newKV(t, "a") // its state has every command
+	r.open(1, m)
+	snapshotsAfter := func(commands int) int {
+		before := r.told(SnapshotTaken)
+		for range commands {
+			m.must(del(strings.Repeat("x", 8<<10)))
+			r.settle()
+		}
+		r.pass(spaceLimitTicks)
+		return r.told(SnapshotTaken) - before
+	}
+	if n := snapshotsAfter(400); n != 1 {
+		t.Fatalf("%d snapshots of the first state", n)
+	}
+	if n := snapshotsAfter(200); n != 0 {
+		t.Errorf("%d snapshots to free half of the state's size", n)
+	}
+	if n := snapshotsAfter(300); n != 1 {
+		t.Errorf("%d snapshots to free more than the state's size", n)
+	}
+	r.stop()
+}
