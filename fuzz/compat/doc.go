@@ -26,6 +26,7 @@
 //
 // System tests also run the latest release's nodes and clients beside today's. They build it from git, and keep it in
 // weida-compat/COMMIT in the user's cache directory. The long tier builds every release, and has more load.
+// It also takes 5,000 queues through a held upgrade, the return and a full upgrade; -queues sets their number.
 //
 // This command writes the generated files that are missing, such as all those of a release that was just listed. It
 // reads only the release, so it cannot hide a break in today's code:
