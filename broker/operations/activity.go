@@ -25,7 +25,7 @@ func (o *Node) recordActivity(ctx context.Context) {
 				led[uint64(q.ID())] = activityCounts(q.Counts())
 			}
 		}
-		o.activity.Record(at, led, dormantActivity(parts, o.links()), o.c.Latency.Histograms())
+		o.activity.Record(at, led, dormantActivity(parts, o.sharedLinks()), o.c.Latency.Histograms())
 		next := at.Round(activity.Step).Add(activity.Step)
 		if !wait.Sleep(ctx, min(next.Sub(o.commonTime()), 2*activity.Step)) {
 			return

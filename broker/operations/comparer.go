@@ -36,11 +36,12 @@ type contact struct {
 
 // comparedNodes records with which nodes all summaries have been compared.
 type comparedNodes struct {
-	mu     sync.Mutex
-	during map[uint64]contact  // guarded by mu; when that was for each such node; nil before CompareSummaries
-	opened map[uint64][]uint64 // guarded by mu; for each node with a comparer, the uids that it has yet to take
-	awake  time.Time           // guarded by mu; when this node was last known to run
-	pauses uint64              // guarded by mu
+	mu      sync.Mutex
+	during  map[uint64]contact  // guarded by mu; when that was for each such node; nil before CompareSummaries
+	opened  map[uint64][]uint64 // guarded by mu; for each node with a comparer, the uids that it has yet to take
+	reached map[uint64][]uint64 // guarded by mu; for each such node, what learnLinks has found
+	awake   time.Time           // guarded by mu; when this node was last known to run
+	pauses  uint64              // guarded by mu
 }
 
 // countPauses notes that the node runs, and returns how often it has paused. The first caller after a pause finds it,
@@ -104,6 +105,7 @@ func (c *comparedNodes) forget(node uint64) {
 	defer c.mu.Unlock()
 	delete(c.during, node)
 	delete(c.opened, node)
+	delete(c.reached, node)
 }
 
 func (c *comparedNodes) begun() bool {
@@ -125,6 +127,7 @@ func (o *Node) CompareSummaries(ctx context.Context) {
 	o.compared.mu.Lock()
 	o.compared.during = make(map[uint64]contact)
 	o.compared.opened = make(map[uint64][]uint64)
+	o.compared.reached = make(map[uint64][]uint64)
 	for _, node := range members {
 		o.compared.opened[node.Number()] = nil
 	}
@@ -164,12 +167,26 @@ func (c *comparer) run(ctx context.Context) {
 			c.collect(c.o.compared.contactNow(epoch))
 			c.announce(ctx)
 			c.compare(ctx)
+			c.learnLinks(ctx)
 		} else {
 			c.opened = nil // the node compares all when the link is back
 			c.o.registry.Read(func(s *control.State) { _, member = s.NodeOf(c.node) })
 		}
 		member = member && wait.Tick(ctx, compareEvery)
 	}
+}
+
+// learnLinks asks the node which others it reaches, while this one lacks a link.
+func (c *comparer) learnLinks(ctx context.Context) {
+	var reached []uint64
+	if c.o.cluster.DormantSet.Len() > 0 && len(c.o.reachedNodes()) < len(c.o.Nodes()) {
+		if reply := c.ask(ctx, dormantEnds{Node: c.o.number()}); reply != nil {
+			reached = reply.Reached
+		}
+	}
+	c.o.compared.mu.Lock()
+	defer c.o.compared.mu.Unlock()
+	c.o.compared.reached[c.node] = reached
 }
 
 // collect adds the replicas that have become dormant, or all if the contact is a new one.

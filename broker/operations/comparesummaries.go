@@ -44,6 +44,7 @@ type comparison struct {
 	Starting bool     `json:"starting,omitempty"` // the node has not decided which replicas stay dormant
 	Outdated []uint64 `json:"outdated,omitempty"` // these queues have gone on without the asking node
 	Unclosed []uint64 `json:"unclosed,omitempty"` // these followers of the asking node cannot close yet
+	Reached  []uint64 `json:"reached,omitempty"`  // the nodes to which the replying one has a link
 }
 
 var compareEnds = nodeFunc("compareEnds", func(o *Node, ctx context.Context, r dormantEnds) (c comparison, _ error) {
@@ -69,6 +70,7 @@ var compareEnds = nodeFunc("compareEnds", func(o *Node, ctx context.Context, r d
 		}
 	}
 	c.Unclosed = append(c.Unclosed, o.closeIdle(ctx, followers)...)
+	c.Reached = o.reachedNodes()
 	return c, nil
 })
 

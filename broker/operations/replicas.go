@@ -89,7 +89,7 @@ func (o *Node) Flows() status.Flows { return o.cluster.Queues.Flows() }
 // Served implements admin.Node.
 func (o *Node) Served() iter.Seq2[uint64, status.Live] {
 	return func(yield func(uint64, status.Live) bool) {
-		list, links, now := o.replicas(), o.links(), o.cluster.Clocks.Own().UnixMilli()
+		list, links, now := o.replicas(), o.sharedLinks(), o.cluster.Clocks.Own().UnixMilli()
 		for _, k := range list.singles {
 			if live, ok := o.liveOfQueue(k); ok && !yield(k.Metadata.UID, live) {
 				return
@@ -110,5 +110,17 @@ func (o *Node) Served() iter.Seq2[uint64, status.Live] {
 func (o *Node) links() dormantparts.Links {
 	l := dormantparts.Links{Self: o.number(), Reached: o.reachedNodes()}
 	l.Vouched = lists.Filter(l.Reached, func(node uint64) bool { return node == l.Self || o.vouches(node) })
+	return l
+}
+
+// sharedLinks is links for figures that are summed over the nodes. A node that any other reaches counts as reached, so
+// that the two ends of a cut link do not answer for each other's queues.
+func (o *Node) sharedLinks() dormantparts.Links {
+	l := o.links()
+	o.compared.mu.Lock()
+	defer o.compared.mu.Unlock()
+	for _, node := range l.Vouched {
+		l.Reached = append(l.Reached, o.compared.reached[node]...)
+	}
 	return l
 }

@@ -16,15 +16,37 @@ import (
 )
 
 // scrapeEntered scrapes all nodes, and returns the sum of their counters of incoming messages.
-func (c idleCluster) scrapeEntered() (sum uint64) {
+func (c idleCluster) scrapeEntered() uint64 { return c.scrapeSum("weida_queues_messages_in_total") }
+
+func (c idleCluster) scrapeSum(series string) (sum uint64) {
 	for i := range c.Nodes {
-		var entered uint64
-		_, rest, _ := strings.Cut(c.Metrics(i), "\nweida_queues_messages_in_total ")
-		_, err := fmt.Sscan(rest, &entered)
+		var value uint64
+		_, rest, _ := strings.Cut(c.Metrics(i), "\n"+series+" ")
+		_, err := fmt.Sscan(rest, &value)
 		c.Check(err)
-		sum += entered
+		sum += value
 	}
 	return sum
+}
+
+func TestDormantQueueIsReportedByOneNode(t *testing.T) {
+	t.Parallel()
+	for name, cut := range map[string]func(from, to int) bool{
+		"one link": func(from, to int) bool { return from+to == 1 },
+		"one node": relay.Isolate(0, true),
+	} {
+		virtual.Run(t, name, func(t *testing.T) {
+			r := inprocess.Relay(inprocess.New(t, 3, inprocess.AdminPort, closesSoon))
+			r.StartAll()
+			c := withIdleQueues(&rig.Cluster{Cluster: r.Cluster})
+			c.wantClosed("other", "q")
+			r.Network.Set(relay.Faults{Cut: cut})
+			time.Sleep(8 * time.Second)
+			if got := c.scrapeSum(`weida_queues_messages{state="ready"}`); got != 2 {
+				t.Errorf("the nodes report %d of 2 messages", got)
+			}
+		})
+	}
 }
 
 func TestMessageIsCountedByOneNode(t *testing.T) {
