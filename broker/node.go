@@ -106,7 +106,7 @@ func (n *Node) open() (err error) {
 		Listen: n.listen, Client: n.clientOptions, Observe: n.latency.Record, Zone: c.Zone, WallClock: c.test.WallClock,
 		Volatile: c.refusedAsVolatile, Hold: c.holds(), FirstEntries: c.test.FirstEntries,
 		DormantFrom: c.test.DormantFrom, ScrubBytes: c.ScrubBytes, ScrubEvery: c.ScrubEvery,
-		OpenMax: c.test.OpenMax, CloseIdleAfter: c.CloseIdleAfter,
+		OpenMax: c.test.OpenMax, TrustFrom: c.test.TrustFrom, CloseIdleAfter: c.CloseIdleAfter,
 		Opened:       func(uid uint64) { n.ops.ReplicaOpened(uid) },
 		DrainClients: func(node uint64) bool { return n.ops.DrainClientsOf(node) },
 		Usage:        func() *placement.Usage { return n.ops.Usage() },

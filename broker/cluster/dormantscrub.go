@@ -23,21 +23,22 @@ const (
 	// Above dormantScrubMany logs it is five times as long, so that a pass over idle queues takes little of a processor.
 	// A pass over 100,000 then still ends within a day.
 	dormantScrubMany = 1000
-	// After a start, tailsPerCheck tails are read in each tailCheckEvery. 100,000 take about half an hour.
+	// After a start, tailsPerCheck tails are read after each tailCheckPause. 100,000 take 200 s or more.
 	tailsPerCheck  = 25
-	tailCheckEvery = 500 * time.Millisecond
+	tailCheckPause = 50 * time.Millisecond
 )
 
 // checkTails reads the tails that the start has trusted. It opens a replica whose files were removed or put back.
 func (m *Manager) checkTails(ctx context.Context, summaries []*dormant.Summary) {
 	for i, s := range summaries {
+		if i%tailsPerCheck == 0 && !wait.Sleep(ctx, tailCheckPause) {
+			return
+		}
 		summaries[i] = nil // the replica may open, and its summary is then garbage
 		if m.closed.untouched(s) && !m.c.Store.HasTail(raftstore.GroupID(s.Group.ID), s.Tail) {
 			m.closed.withdraw(s)
 		}
-		if (i+1)%tailsPerCheck == 0 && !wait.Tick(ctx, tailCheckEvery) {
-			return
-		}
+		m.unchecked.Add(-1)
 	}
 }
 

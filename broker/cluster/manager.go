@@ -66,8 +66,9 @@ type Config struct {
 	AbsentTimeout time.Duration
 	// Opened is told when a closed replica has been opened. It must not block.
 	Opened func(uid uint64)
-	// DormantFrom and OpenMax replace dormant.ReplicasMin and dormant.OpenMax if they are not zero.
+	// DormantFrom, TrustFrom and OpenMax replace the constants of package dormant if they are not zero.
 	DormantFrom    int
+	TrustFrom      int
 	OpenMax        int
 	CloseIdleAfter time.Duration
 	ScrubBytes     int64
@@ -138,6 +139,7 @@ type Manager struct {
 	endOpening func()   // see raftstore.Host.BeginOpening
 
 	dormantScrubbed atomic.Uint64 // bytes
+	unchecked       atomic.Int64  // see Unchecked
 }
 
 // New reads the node's files and finds its place among the seeds. It starts nothing.

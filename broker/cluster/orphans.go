@@ -46,7 +46,7 @@ func (o *orphans) queueOpened(uid uint64) {
 
 // sweepOpened sweeps the replicas that have opened, until ctx ends.
 func (o *orphans) sweepOpened(ctx context.Context) {
-	for wait.Sleep(ctx, sweepPause) {
+	for wait.Tick(ctx, sweepPause) {
 		o.mu.Lock()
 		uids := o.opened
 		o.opened = nil

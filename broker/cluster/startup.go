@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"runtime"
 	"slices"
@@ -36,7 +37,7 @@ func (m *Manager) listReplicas() {
 func (m *Manager) OpenQueues() {
 	m.closed.allow() // requests do not wait for the summaries
 	watch := newDormancyWatch(m)
-	summaries, trusted := m.loadSummaries(), m.Replicas.tails.Load()
+	summaries, trusted := m.loadSummaries(), m.loadTrusted()
 	var next atomic.Int64
 	var workers sync.WaitGroup
 	for range min(m.closed.workers, len(m.startOrder)) {
@@ -57,6 +58,7 @@ func (m *Manager) OpenQueues() {
 	}
 	m.recordTails(all...)
 	unread := slices.DeleteFunc(all, func(s *dormant.Summary) bool { return !trusted.Has(s) })
+	m.unchecked.Store(int64(len(unread)))
 	m.tasks.run(func(ctx context.Context) { m.checkTails(ctx, unread) })
 	m.tasks.run(watch.run)
 	m.tasks.run(m.scrubDormant)
@@ -83,6 +85,18 @@ func (m *Manager) loadSummaries() map[uint64]*dormant.Summary {
 	}
 	return summaries
 }
+
+// loadTrusted returns the tails that this start need not read.
+func (m *Manager) loadTrusted() dormant.Trusted {
+	if len(m.startOrder) < cmp.Or(m.c.TrustFrom, dormant.TrustFrom) {
+		return dormant.Trusted{}
+	}
+	m.unchecked.Store(int64(len(m.startOrder))) // until it is known which are dormant
+	return m.Replicas.tails.Load()
+}
+
+// Unchecked counts the dormant replicas whose logs the node has not read since its start. Their files may be gone.
+func (m *Manager) Unchecked() int { return int(m.unchecked.Load()) }
 
 // startReplica opens a replica, or leaves it dormant. summary may be nil.
 func (m *Manager) startReplica(uid uint64, summary *dormant.Summary, cluster uint64, trusted dormant.Trusted) {

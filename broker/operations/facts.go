@@ -113,6 +113,7 @@ func (o *Node) factsAbout(group uint64, records []*control.Queue) status.Facts {
 		Groups:        []status.Group{status.GroupOf(o.registry.Group().Status(), "", raftstore.TickEvery)},
 	}
 	f.Latency, f.Kafka, f.Unopened = o.c.Latency.Histograms(), o.Ports.Kafka.Load(), o.cluster.Unopened()
+	f.Unchecked = o.cluster.Unchecked()
 	f.Slow = string(o.slow.Sign())
 	if o.cluster.DormantSet.Len() > 0 {
 		f.Reached = o.reachedNodes()

@@ -7468,6 +7468,9 @@ components:
         unopened:
           type: integer
           format: int
+        unchecked:
+          type: integer
+          format: int
         build:
           $ref: "#/components/schemas/Version"
         process:

@@ -55,12 +55,21 @@ func (v *Verdict) find(group, needed, why string, args ...any) {
 }
 
 // CanStop checks whether every group keeps a majority of its committed voters while a node is stopped. Doubt fails the
-// check: a group is a finding if its members are changing or its leader did not answer.
+// check: a group is a finding if its members are changing or its leader did not answer. So is another node that has
+// not read all its dormant logs.
 func (c *Cluster) CanStop(node uint64) Verdict { return c.canStop([]uint64{node}, "the node") }
 
 // canStop is CanStop for nodes that stop together. what names them in a finding.
 func (c *Cluster) canStop(nodes []uint64, what string) Verdict {
-	return c.check(CheckCanStop, func(v *Verdict, g *view) { c.canLose(v, g, nodes, what) })
+	v := c.check(CheckCanStop, func(v *Verdict, g *view) { c.canLose(v, g, nodes, what) })
+	for i := range c.Facts {
+		if f := &c.Facts[i]; f.Unchecked > 0 && !slices.Contains(nodes, f.Node) {
+			v.find("dormant queues", "wait a few minutes", "%s has yet to read the logs of %d since its start",
+				c.nameOf(f), f.Unchecked)
+			v.OK = false
+		}
+	}
+	return v
 }
 
 func (c *Cluster) canLose(v *Verdict, g *view, nodes []uint64, what string) {

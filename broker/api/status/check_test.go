@@ -27,6 +27,8 @@ func TestCanStop(t *testing.T) {
 			c.Down(2)
 		}, 3, false, "1 of its 3 committed voters are in sync, a majority is 2"},
 		{"the one that is down already", 3, func(c *fixture) { c.Down(2) }, 2, true, ""},
+		{"another has unread logs", 3, func(c *fixture) { c.Facts[1].Unchecked = 7 }, 3, false, "n2 has yet to read"},
+		{"the one with unread logs", 3, func(c *fixture) { c.Facts[1].Unchecked = 7 }, 2, true, ""},
 		{"the second of five", 5, func(c *fixture) { c.Down(2) }, 3, true, ""},
 		{"the third of five", 5, func(c *fixture) { c.Down(2); c.Down(4) }, 3, false, "2 of its 5"},
 		{"a follower that is brought up counts for nothing", 3, func(c *fixture) {

@@ -42,7 +42,9 @@ type Facts struct {
 	Issuers []IssuerKeys `json:"issuers,omitempty"`
 	Memory  Memory       `json:"memory,omitzero"`
 	// Unopened counts the logs that the node has yet to open after its start.
-	Unopened  int        `json:"unopened,omitempty"`
+	Unopened int `json:"unopened,omitempty"`
+	// Unchecked counts the dormant replicas whose logs it has not read since its start.
+	Unchecked int        `json:"unchecked,omitempty"`
 	Build     Version    `json:"build,omitzero"`
 	Process   Process    `json:"process,omitzero"`
 	Overruns  []Overrun  `json:"overruns,omitempty"`

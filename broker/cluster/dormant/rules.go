@@ -14,6 +14,8 @@ import (
 const (
 	// ReplicasMin is the number of replicas from which a node closes idle ones. Fewer open within a second.
 	ReplicasMin = 500
+	// TrustFrom is the number of replicas from which a start trusts Tails. The logs of fewer are read within seconds.
+	TrustFrom = 10_001
 	// CloseAfter is how long a queue has to be unused before its replicas close. On a node with more than OpenMax open
 	// replicas it is CrowdedCloseAfter.
 	CloseAfter        = 2 * time.Minute

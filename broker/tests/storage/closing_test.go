@@ -28,7 +28,10 @@ import (
 
 const closeAfter = 4 * time.Second
 
-func closesSoon(c *broker.Config) { c.CloseIdleAfter = closeAfter }
+func closesSoon(c *broker.Config) {
+	c.CloseIdleAfter = closeAfter
+	testhook.Of(c).TrustFrom = 1
+}
 
 func newClosingCluster(t *testing.T) idleCluster {
 	return withIdleQueues(rig.NewCluster(t, 3, inprocess.AdminPort, closesSoon))

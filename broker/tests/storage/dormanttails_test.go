@@ -11,6 +11,7 @@ import (
 	"weida/broker/client"
 	"weida/broker/cluster/dormant"
 	"weida/broker/tests/internal/rig"
+	"weida/broker/tests/testhook"
 	"weida/fsync/faultfs"
 	"weida/fuzz/testbed/inprocess"
 	"weida/fuzz/testbed/virtual"
@@ -137,4 +138,32 @@ func TestTrustedTailsAreCheckedAfterTheStart(t *testing.T) {
 			}
 		}
 	})
+}
+
+// A replica whose files are gone must not count towards the majority that lets another node stop.
+func TestUnreadTailsAreReported(t *testing.T) {
+	t.Parallel()
+	for name, trustFrom := range map[string]int{"few replicas": 0, "many replicas": 1} {
+		virtual.Run(t, name, func(t *testing.T) {
+			c := newClosingCluster(t)
+			c.wantClosed("other", "q")
+			uid := c.Queue("q").Metadata.UID
+			segments, err := filepath.Glob(filepath.Join(c.GroupDir(1, "q"), "*.seg"))
+			c.Check(err)
+			c.Stop(1)
+			for _, path := range segments {
+				c.Check(os.Remove(path))
+			}
+			testhook.Of(&c.Configs[1]).TrustFrom = trustFrom
+			c.Start(1)
+			node := rig.PartsOf(c.Nodes[1]).Cluster
+			closed, unread := node.Dormant(uid) != nil, node.Unchecked() > 0
+			if closed != unread || unread != (trustFrom == 1) {
+				t.Errorf("after the start, the replica is dormant: %v; logs are unread: %v", closed, unread)
+			}
+			c.Until("all logs are read", func() bool { return node.Unchecked() == 0 })
+			c.awaitHealthy()
+			c.wantBodies("q", "the first of q")
+		})
+	}
 }

@@ -19,6 +19,7 @@ type Settings struct {
 	VersionLimit uint32           // the highest cluster version that the node supports
 	DebtMax      int64            // the debt of a quota or a rate over AMQP
 	DormantFrom  int              // the number of replicas from which a node leaves idle ones closed
+	TrustFrom    int              // the number of replicas from which a start trusts the tails of closed logs
 	OpenMax      int              // the number of open replicas above which idle ones close within seconds
 	// FirstEntries are the commands with which the control log of a new cluster begins, as if an earlier release had
 	// founded it. With seeds, they may only raise the version.

@@ -26,7 +26,8 @@ func TestParse(t *testing.T) {
 }
 
 func TestAnyBelow(t *testing.T) {
-	for dir, want := range map[string]bool{"/": true, "/mnt": true, "/mnt/my": false, "/mnt/my disk": false, "/fa": false} {
+	cases := map[string]bool{"/": true, "/mnt": true, "/mnt/my": false, "/mnt/my disk": false, "/fa": false}
+	for dir, want := range cases {
 		if anyBelow(mountinfo, dir) != want {
 			t.Errorf("a mount below %s: want %v", dir, want)
 		}
