@@ -5,8 +5,8 @@
 // connected first. Every producer sends a message at once. The pause is the time from the fault until the last of these
 // messages is confirmed. Any other outcome fails the run.
 //
-// partition and split drop packets silently. All traffic then crosses a relay in the benchmark's process, so they need
-// no root.
+// The faults of the network drop packets silently. All traffic then crosses a relay in the benchmark's process, so they
+// need no root.
 package failover
 
 import (
@@ -14,6 +14,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"path/filepath"
 	"slices"
 	"time"
 
@@ -24,7 +25,7 @@ import (
 	"weida/bench/internal/report"
 	"weida/bench/internal/runner"
 	"weida/broker/client"
-	"weida/fuzz/testbed/relay"
+	"weida/fuzz/powercut"
 )
 
 // Bench holds the flags of the command, and its results.
@@ -32,18 +33,10 @@ type Bench struct {
 	queues int
 	faults []string
 	warm   time.Duration
+	bin    string
 
 	Failovers []failover `json:"failovers,omitempty"`
 }
-
-// The faults of a leader's node.
-const (
-	faultKill      = "kill"      // kill -9
-	faultPartition = "partition" // it reaches nobody
-	faultSplit     = "split"     // it reaches only the clients
-)
-
-var failoverFaults = []string{faultKill, faultPartition, faultSplit}
 
 // failover is the pauses after one kind of fault.
 type failover struct {
@@ -56,9 +49,11 @@ func (f *failover) median() float64 { return f.Pauses[len(f.Pauses)/2] }
 
 // Declare implements runner.Benchmark.
 func (o *Bench) Declare(f *runner.Flags) {
-	f.Describe("failover", "The longest pause of a producer after its leader is killed or cut off")
+	f.Describe("failover", "The longest pause of a producer after its leader is killed, cut off, paused or stalled")
 	f.Number(&o.queues, "queues", 1, 1, "number of queues, each with one producer")
-	f.SomeOf(&o.faults, "faults", failoverFaults, "kill, partition (from all) or split (from the other nodes)")
+	f.SomeOf(&o.faults, "faults", failoverFaults, "kill, partition (from all), split (from the other nodes), "+
+		"outbound or inbound (one direction of that), pause, or stall (of the disk; needs root)")
+	f.StringVar(&o.bin, "weida", "", "a weida binary for the nodes, in place of this build")
 	f.Runs(3, "runs of each fault, each on a new cluster")
 	f.Delay(&o.warm, "warm-up", 2*time.Second, "how long the producers publish before the fault")
 	f.Gate("")
@@ -70,13 +65,11 @@ func (o *Bench) Measure(ctx context.Context, r *runner.Run) error {
 		f := failover{Fault: fault, Queues: o.queues}
 		for range r.Samples {
 			r.Announce(fault + " with " + report.Plural(o.queues, "queue"))
-			spec := cluster.Spec{Queues: o.queues, Replicas: 3, Balanced: true, Relayed: fault != faultKill}
-			err := cluster.WithTrial(ctx, r, spec, func(t *cluster.Trial) {
-				f.Pauses = append(f.Pauses, o.measureOnce(t, fault).Seconds())
-			})
+			pause, err := o.measureOnce(ctx, r, fault)
 			if err != nil {
-				return err
+				return runner.Within(fault, err)
 			}
+			f.Pauses = append(f.Pauses, pause.Seconds())
 		}
 		slices.Sort(f.Pauses)
 		o.Failovers = append(o.Failovers, f)
@@ -92,19 +85,27 @@ func (o *Bench) Measure(ctx context.Context, r *runner.Run) error {
 	return nil
 }
 
-// measureOnce applies the fault to the leader of the first queue.
-func (o *Bench) measureOnce(t *cluster.Trial, fault string) time.Duration {
-	leader := t.Leader(cluster.QueueName(0)).Node
-	c, strike := t.Dial(leader), t.Cluster.Nodes[leader].Kill
-	if fault == faultKill {
-		defer t.Do(t.Cluster.Nodes[leader].Launch) // the end of a cluster checks that all nodes run
-	} else {
-		strike = func() error { //nolint:unparam // a kill can fail
-			t.Cluster.Seeds.Network.Set(relay.Faults{Cut: relay.Isolate(leader, fault == faultSplit)})
-			return nil
+// measureOnce starts a cluster, and applies the fault to the leader of the first queue.
+func (o *Bench) measureOnce(ctx context.Context, r *runner.Run, fault string) (pause time.Duration, err error) {
+	spec := cluster.Spec{Queues: o.queues, Replicas: 3, Balanced: true, Relayed: cutOf(fault, 0) != nil, Bin: o.bin}
+	var disks runner.EmulatedDisks
+	if fault == faultStall {
+		if disks, err = runner.NewEmulatedDisks(spec.Replicas, powercut.Options{Size: 4 << 30}); err != nil {
+			return 0, err
 		}
+		defer func() { err = errors.Join(err, disks.Close()) }()
+		spec.Data = func(node int, name string) string { return filepath.Join(disks.List[node].Mount(), name) }
 	}
-	return cluster.Get(t, func() (time.Duration, error) { return o.longestPause(t.Ctx, c, strike) })
+	err = cluster.WithTrial(ctx, r, spec, func(t *cluster.Trial) {
+		leader := t.Leader(cluster.QueueName(0)).Node
+		c := t.Dial(leader)
+		begin, end := switchesOf(fault, t.Cluster, disks, leader)
+		t.Do(func() (err error) {
+			pause, err = o.longestPause(t.Ctx, c, begin)
+			return errors.Join(err, end()) // the end of a cluster checks that all nodes run
+		})
+	})
+	return pause, err
 }
 
 // longestPause returns the time from the fault until every producer has the confirm of a message that it sent after it.
