@@ -60,6 +60,35 @@ func TestQuiescentLeaderFallsSilent(t *testing.T) {
 	}
 }
 
+// The clients of a leader that is cut off wait until it steps down.
+func TestUnansweredLeaderStepsDown(t *testing.T) {
+	c, lead := quiescentCluster(t, 44)
+	c.usedLately(lead)
+	c.drop = func(p *packet) bool { return p.from == lead.id || p.to == lead.id }
+	lead.kvs[1].must(note("in doubt"))
+	c.settle()
+	ticks := 0
+	for ; c.replication(lead).Leader.Node == lead.id && ticks < 10*ElectionTicksDefault; ticks++ {
+		c.tick(1)
+	}
+	if ticks < ElectionTicksDefault || ticks > ElectionTicksDefault*3/2 {
+		t.Errorf("it steps down after %d ticks", ticks)
+	}
+}
+
+// Its followers still hear a leader that hears nobody, so their own timers begin only when it steps down.
+func TestUnansweredLeaderNamesItsSuccessor(t *testing.T) {
+	c, lead := quiescentCluster(t, 45)
+	c.usedLately(lead)
+	c.drop = func(p *packet) bool { return p.to == lead.id }
+	lead.kvs[1].must(note("in doubt"))
+	c.settle()
+	c.tick(ElectionTicksDefault * 3 / 2)
+	if next := c.leads(1); next == nil || next == lead {
+		t.Error("no other node leads")
+	}
+}
+
 // One follower alone does not depose a leader that it cannot hear, and follows it again afterwards.
 func TestSilenceTowardsOneFollower(t *testing.T) {
 	c, lead := quiescentCluster(t, 43)

@@ -191,6 +191,7 @@ func (r *replica) receiveRaft(in *inboundMessage) (cost int) {
 			r.receiveCampaignRequest()
 			return 0
 		}
+		r.timer.unanswered = 0
 		took := r.peers.responded(m, in.epoch, r.now, r.host.clock.Load())
 		r.disks.acknowledged(in.from, took, r.now)
 		r.pacer.responded(in.from, m, r.raft.term)

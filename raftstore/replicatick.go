@@ -11,6 +11,8 @@ type replicaTimer struct {
 	raftAt  int64 // raft has the ticks up to this one
 	heardAt int64 // when a follower last heard from its leader
 	asked   bool  // it has asked for a heartbeat since then
+	// unanswered counts the ticks that a leader's raft has got since the last response of any member.
+	unanswered int64
 }
 
 // heard notes a message that resets raft's election timer.
@@ -186,11 +188,28 @@ func (r *replica) tickRaft() {
 		t.asked = true
 		r.askLeader()
 	}
+	if t.unanswered += n; !r.raft.isLeader() {
+		t.unanswered = 0
+	}
 	for ; n > 0 && !r.state.halted(); n-- {
 		r.raft.tick()
 	}
+	r.checkQuorumEarly()
 	if !r.state.halted() && r.raft.transferring() {
 		r.sender.repeatTimeoutNow()
+	}
+}
+
+// checkQuorumEarly ends the leadership of a replica that no member has answered for over an election timeout. Raft
+// gets no ticks while all goes well, so it would need two whole timeouts: its first check only forgets old responses.
+func (r *replica) checkQuorumEarly() {
+	if r.timer.unanswered < r.peers.election*4/3 || r.state.halted() {
+		return
+	}
+	r.timer.unanswered = 0
+	r.sender.announceEnd(r.now) // the members may still hear this leader
+	for n := r.peers.election; n > 0 && r.raft.isLeader() && !r.state.halted(); n-- {
+		r.raft.tick()
 	}
 }
 

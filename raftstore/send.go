@@ -124,13 +124,18 @@ func (s *sender) repeatTimeoutNow() {
 	})
 }
 
-// announceStop is called when a replica stops or halts. A leader tells the members its commit index, which also wakes
-// them, and tells the best transferee to campaign. It does so once.
+// announceStop is called when a replica stops or halts. A leader calls announceEnd once, which also wakes the
+// members.
 func (s *sender) announceStop(now int64) {
 	if !s.raft.isLeader() || s.stopAnnounced || off.announceStop {
 		return
 	}
 	s.stopAnnounced, s.stopRepeats = true, stopRepeats
+	s.announceEnd(now)
+}
+
+// announceEnd tells the members of a leader its commit index, and tells the best transferee to campaign.
+func (s *sender) announceEnd(now int64) {
 	next := s.peers.bestTransferee(now, nil).id
 	s.peers.each(func(m Member, pr memberProgress) {
 		beat := newMessage(raftpb.MsgHeartbeat, s.members.self, m.Replica, s.raft.term)
