@@ -48,7 +48,8 @@ func (c *flowCounter) update(q *engine.Queue) {
 	if c.last == nil {
 		c.last = make(map[*engine.Queue]status.Flows)
 	}
-	if c.last[q] = now; !leads {
+	c.last[q] = now
+	if !leads {
 		delete(c.last, q)
 	}
 }

@@ -36,7 +36,8 @@ func TestManyQueuesReturnAndUpgrade(t *testing.T) {
 	released, current := r.binary(t), currentBinary(t)
 	c := startCluster(t, released, r)
 	l := newLoad(c)
-	l.pause, l.step = 20*time.Millisecond, 20
+	l.pause = 20 * time.Millisecond
+	l.step = 20
 	l.consume(l.addQueue(released, "busy", "--replicas=3"))
 	m := newMany(l, released, *manyQueues)
 	m.each(m.publish)
@@ -186,7 +187,8 @@ func (m *many) audit(q *visited) error {
 		if err != nil {
 			return err
 		}
-		if count++; d.Seq != count {
+		count++
+		if d.Seq != count {
 			q.t.Errorf("%s: message %d has the sequence %d", q.queue, count, d.Seq)
 		}
 	}

@@ -17,7 +17,8 @@ func (k *checker) checkQuiescence(n *node) {
 		if s.Replication == nil || !s.Replication.Quiesced || s.ReadOnly != nil || !isMember(s.Replication) {
 			continue
 		}
-		if r.quiescedAt = (wal.Mark{Term: s.Marks.Term, Index: s.Marks.Written}); r.quiescedAt == was {
+		r.quiescedAt = wal.Mark{Term: s.Marks.Term, Index: s.Marks.Written}
+		if r.quiescedAt == was {
 			continue
 		}
 		if s.Marks.Committed != s.Marks.Written {

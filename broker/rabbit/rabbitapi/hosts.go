@@ -156,7 +156,8 @@ func (r *request) findHost() error {
 	if r.host == "" || exists() {
 		return nil
 	}
-	r.hostsKnown, r.hostNames = nil, nil
+	r.hostsKnown = nil
+	r.hostNames = nil
 	if err := r.catchUp(); err != nil || exists() {
 		return err
 	}
