@@ -45,6 +45,12 @@ func (p *producer) publishStreamed(ctx context.Context, m *wire.Publish, msg eng
 		return err
 	})
 	memory.release()
+	if err == nil { // the limits may have changed while the body arrived
+		err = p.engine.CheckSize(m, p.session.server.o.MessageMax)
+		if err != nil && item.Large != nil {
+			item.Large.Abort()
+		}
+	}
 	if err != nil {
 		free()
 		charge.Release()

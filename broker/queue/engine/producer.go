@@ -210,14 +210,10 @@ func (p *Producer) Admit(f *wire.Publish, nodeMax int64) (Message, *wire.Error) 
 			return m, err
 		}
 	}
-	switch limit := p.q.MessageMax(nodeMax); {
-	case originalLength(f) > uint64(limit):
-		setting := "the queue's limits.messageBytes"
-		if limit == nodeMax {
-			setting = "messageMax in the node file"
-		}
-		return m, &wire.Error{Code: wire.TooLarge, Detail: fmt.Sprintf("It has %d bytes; the limit is %d (%s)",
-			originalLength(f), limit, setting)}
+	if err := p.CheckSize(f, nodeMax); err != nil {
+		return m, err
+	}
+	switch {
 	case p.hasID() && (f.Seq == 0 || f.Low > f.Seq):
 		return m, &wire.Error{
 			Code:   wire.BadSequence,
@@ -236,6 +232,20 @@ func (p *Producer) Admit(f *wire.Publish, nodeMax int64) (Message, *wire.Error) 
 	}
 	m.refusal = reason
 	return m, err
+}
+
+// CheckSize refuses a message that exceeds the present limit of the queue, or that of the node.
+func (p *Producer) CheckSize(f *wire.Publish, nodeMax int64) *wire.Error {
+	limit := p.q.MessageMax(nodeMax)
+	if originalLength(f) <= uint64(limit) {
+		return nil
+	}
+	setting := "the queue's limits.messageBytes"
+	if limit == nodeMax {
+		setting = "messageMax in the node file"
+	}
+	return &wire.Error{Code: wire.TooLarge, Detail: fmt.Sprintf("It has %d bytes; the limit is %d (%s)",
+		originalLength(f), limit, setting)}
 }
 
 // checkRoom refuses a message of length bytes that does not fit now, with the reason that the state machine would give.

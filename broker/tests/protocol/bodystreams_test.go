@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"weida/broker/control"
 	"weida/broker/endpoint"
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
@@ -94,6 +95,25 @@ func TestBodyAfterASlowOneIsKept(t *testing.T) {
 		r.Check(fill(slow, length, body, digest))
 		for confirmed := uint64(0); confirmed < 2; {
 			confirmed += rig.Frame[*wire.EvidenceFrame](l).Count
+		}
+	})
+}
+
+// A queue's capacity is checked when a message is applied. If its size were checked only before its body, a message
+// could pass between two specs that both refuse it.
+func TestSizeLimitAppliesToABodyUnderWay(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r := rig.NewFrames(t)
+		l := r.DemoProducer(storedWritten)
+		for i, size := range []int{wire.InlineMax + 1, 2 << 20} {
+			r.MakeQueue("demo", control.QueueSpec{})
+			body, seq := rig.Pattern(size), uint64(i+1)
+			slow := large(l, seq, uint64(size))
+			time.Sleep(time.Second)
+			r.MakeQueue("demo", control.QueueSpec{Limits: control.QueueLimits{MessageBytes: 2000}})
+			r.Check(fill(slow, uint64(size), body, segment.DigestOf(body)))
+			l.Refused(seq, wire.TooLarge)
 		}
 	})
 }
