@@ -5,6 +5,7 @@ import (
 	"io"
 	"os"
 	"strconv"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -48,8 +49,11 @@ func childCommand() *cobra.Command {
 			return drivers.ServeWeida(name, dir, spec, *batch)
 		})
 	}
+	limit := child.PersistentFlags().Duration("limit", time.Hour, "time in which RabbitMQ must have its queues")
 	for _, name := range []string{drivers.RabbitName, drivers.RabbitTLS} {
-		add(name, cobra.ExactArgs(1), func(dir string, args []int) error { return drivers.ServeRabbitMQ(name, dir, args[0]) })
+		add(name, cobra.ExactArgs(1), func(dir string, args []int) error {
+			return drivers.ServeRabbitMQ(name, dir, args[0], *limit)
+		})
 	}
 	return child
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -93,6 +94,7 @@ func (d *driver) eachQueue(ctx context.Context, request func(ctx context.Context
 	return all.Wait()
 }
 
+// createStreams gives up if the streams would not be ready at the deadline of ctx.
 func (d *driver) createStreams(ctx context.Context) error {
 	err := retry(ctx, 250*time.Millisecond, func(ctx context.Context) error {
 		_, err := d.api().AccountInfo(ctx)
@@ -101,13 +103,25 @@ func (d *driver) createStreams(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("wait for JetStream: %w", err)
 	}
-	return d.eachQueue(ctx, func(ctx context.Context, i int) error {
+	deadline, _ := ctx.Deadline()
+	creation := load.NewCreation(d.queues, deadline)
+	ctx, giveUp := context.WithCancelCause(ctx)
+	defer giveUp(nil)
+	err = d.eachQueue(ctx, func(ctx context.Context, i int) error {
 		_, err := d.api().CreateStream(ctx, jetstream.StreamConfig{
 			Name: streamName(i), Subjects: []string{streamName(i)}, Retention: jetstream.WorkQueuePolicy,
 			Storage: jetstream.FileStorage, Replicas: load.Nodes, Compression: d.compression,
 		})
-		return err
+		if err != nil {
+			return err
+		}
+		late := creation.Created()
+		if late != nil {
+			giveUp(late)
+		}
+		return nil
 	})
+	return cmp.Or(context.Cause(ctx), err)
 }
 
 // conn is a connection to one node.

@@ -1,7 +1,7 @@
 // Command nats is the driver of NATS JetStream for `bench sweep --rival nats`, which builds and starts it. It is a
 // module of its own, so that weida does not depend on NATS.
 //
-//	nats child nats-always[-s2|-tls]|nats-default[-tls] --dir DIR QUEUES
+//	nats child nats-always[-s2|-tls]|nats-default[-tls] --dir DIR QUEUES [--limit DURATION]
 //	nats child nats-ordered|nats-publish|nats-read|nats-replica --dir DIR MESSAGES
 //
 // It runs the nats-server binary in its own directory.
@@ -10,6 +10,7 @@ package main
 import (
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"os"
 	"slices"
@@ -22,8 +23,8 @@ import (
 	"weida/bench/internal/load"
 )
 
-// setupTimeout limits the start of the cluster with its streams, and the opening of a session. A sweep has
-// its own limit, which is lower by default.
+// setupTimeout limits the opening of a session. Without --limit, it also limits the start of the cluster with its
+// streams.
 const setupTimeout = 30 * time.Minute
 
 var kinds = []string{
@@ -39,12 +40,18 @@ func main() {
 }
 
 func run(args []string) (err error) {
-	if len(args) != 5 || args[0] != "child" || !slices.Contains(kinds, args[1]) {
+	if len(args) < 5 || args[0] != "child" || !slices.Contains(kinds, args[1]) {
 		return errors.New("this is a part of the benchmark; run `go run ./bench sweep --rival nats`")
 	}
 	kind, peerTLS := strings.CutSuffix(args[1], "-tls")
 	flush, dir := kind != "nats-default" && kind != readKind && kind != replicaKind, args[3]
 	queues, err := strconv.Atoi(args[4])
+	if err != nil {
+		return err
+	}
+	flags := flag.NewFlagSet("nats", flag.ContinueOnError)
+	limit := flags.Duration("limit", setupTimeout, "time in which the cluster must have its streams")
+	err = flags.Parse(args[5:])
 	if err != nil {
 		return err
 	}
@@ -58,7 +65,7 @@ func run(args []string) (err error) {
 		}
 		nodes.kill()
 	}()
-	ctx, cancel := context.WithTimeout(context.Background(), setupTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), *limit)
 	defer cancel()
 	d := &driver{nodes: nodes, queues: queues}
 	if args[1] == orderedKind {

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/rabbitmq/amqp091-go"
 	"golang.org/x/sync/errgroup"
@@ -76,7 +77,8 @@ func (d *Driver) eachQueue(f func(i int, name string, n node) error) error {
 }
 
 // DeclareQuorumQueues declares each queue on its node, as a quorum queue with a member on every node.
-func (d *Driver) DeclareQuorumQueues() error {
+func (d *Driver) DeclareQuorumQueues(deadline time.Time) error {
+	creation := load.NewCreation(len(d.queues), deadline)
 	arguments := amqp091.Table{
 		"x-queue-type": "quorum", "x-quorum-initial-group-size": len(d.nodes), "x-queue-leader-locator": "client-local",
 	}
@@ -86,7 +88,7 @@ func (d *Driver) DeclareQuorumQueues() error {
 			return err
 		}
 		_, err = channel.QueueDeclare(name, true, false, false, false, arguments)
-		return errors.Join(err, channel.Close())
+		return errors.Join(err, channel.Close(), creation.Created())
 	})
 }
 

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"math"
 	"os"
+	"time"
 
 	"weida/bench/internal/amqp"
 	"weida/bench/internal/cluster"
@@ -74,14 +75,17 @@ func WithRabbitMQ(ctx context.Context, name, dir, config string, f func(RabbitNo
 	return f(running)
 }
 
-// ServeRabbitMQ is the child that runs RabbitMQ for a sweep.
-func ServeRabbitMQ(name, dir string, count int) error {
+// ServeRabbitMQ is the child that runs RabbitMQ for a sweep. It gives up if the queues would take longer than limit.
+func ServeRabbitMQ(name, dir string, count int, limit time.Duration) error {
 	defer runner.RemoveOnSignal(dir)()
-	return WithRabbitMQ(context.Background(), name, dir, rabbitConfig, func(c RabbitNodes) error { return c.serve(count) })
+	deadline := time.Now().Add(limit)
+	return WithRabbitMQ(context.Background(), name, dir, rabbitConfig, func(c RabbitNodes) error {
+		return c.serve(count, deadline)
+	})
 }
 
 // serve declares the queues of a sweep, and runs its passes. The nodes lead the queues in turn.
-func (c RabbitNodes) serve(count int) error {
+func (c RabbitNodes) serve(count int, deadline time.Time) error {
 	queues := make([]amqp.Queue, count)
 	for i := range queues {
 		queues[i] = amqp.Queue{Name: cluster.QueueName(i), Node: i % load.Nodes}
@@ -90,7 +94,7 @@ func (c RabbitNodes) serve(count int) error {
 	if err != nil {
 		return err
 	}
-	if err := d.DeclareQuorumQueues(); err != nil {
+	if err := d.DeclareQuorumQueues(deadline); err != nil {
 		return err
 	}
 	if err := checkQuorumQueues(c.nodes, queues); err != nil {

@@ -12,12 +12,14 @@
 //
 // Each run starts a new cluster for each combination of queue count and body size. From 1,000 queues on, the queues of
 // JetStream and RabbitMQ take too long to create for that: each of their clusters starts once and makes all its passes
-// between two runs of weida. RabbitMQ starts so slowly that it does this at every queue count.
+// between two runs of weida. RabbitMQ starts so slowly that it does this at every queue count. weida does it above
+// 10,000 queues.
 //
 // A pass fails unless every message got the requested evidence, and the nodes' own counts of stored and settled
 // messages equal the client's. A failure ends the sweep, which still reports what it has measured. JetStream and
 // RabbitMQ get a second attempt, and the report then gives the failure. They leave the sweep at the number of queues
 // that they do not create within --rival-limit, or at a failure with more than 1,000. The plot has a cross there.
+// A rival leaves early if the rate of its last minute would not create the remaining queues in time.
 //
 // Above 10,000 queues, weida's client opens a producer for each message and closes it. The nodes close the replicas of
 // unused queues, so each message then opens three replicas and elects their leader.

@@ -57,7 +57,7 @@ const (
 // namedPoints returns the points of all named parts.
 func namedPoints() (plan []Workload) {
 	for _, part := range []string{partQueues, partConsume} {
-		for _, queues := range []int{1, 16, 128, 1000, 5000, drivers.ProducersMax, drivers.QueuesMax} {
+		for _, queues := range []int{1, 16, 128, 1000, drivers.ProducersMax, drivers.QueuesMax} {
 			if part == partQueues || queues <= drivers.ProducersMax { // a consumer keeps its queue open
 				plan = append(plan, Workload{part, queues, cluster.SmallBody, drivers.InFlight, part == partConsume, false})
 			}

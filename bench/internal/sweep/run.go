@@ -38,15 +38,13 @@ func schedule(plan []Workload, brokers []*sweepBroker, runs int) (steps []sweepS
 		groups[i] = append(groups[i], w)
 	}
 	var last []sweepStep
-	if slices.ContainsFunc(brokers, (*sweepBroker).isForeign) {
-		groups = slices.DeleteFunc(groups, func(group []Workload) bool {
-			slow := group[0].Queues >= slowSetupQueues
-			if slow {
-				last = append(last, interleave(group, brokers, runs)...)
-			}
-			return slow
-		})
-	}
+	groups = slices.DeleteFunc(groups, func(group []Workload) bool {
+		slow := slices.ContainsFunc(brokers, func(b *sweepBroker) bool { return b.startsSlowly(group[0].Queues) })
+		if slow {
+			last = append(last, interleave(group, brokers, runs)...)
+		}
+		return slow
+	})
 	for run := range runs {
 		for _, group := range groups {
 			for i := range brokers {
@@ -64,14 +62,23 @@ func schedule(plan []Workload, brokers []*sweepBroker, runs int) (steps []sweepS
 // slowSetupQueues is the number of queues from which another broker needs minutes to create and remove them.
 const slowSetupQueues = 1000
 
-// interleave returns steps in which each cluster of another broker starts once and makes all its passes. These clusters
-// run between the runs of weida.
+// startsSlowly reports whether the broker needs minutes for a cluster with so many queues.
+func (b *sweepBroker) startsSlowly(queues int) bool {
+	return queues > drivers.ProducersMax || b.isForeign() && queues >= slowSetupQueues
+}
+
+// interleave returns steps in which each cluster that starts slowly does so once, and makes all its passes. These
+// clusters run between the runs of the others.
 func interleave(group []Workload, brokers []*sweepBroker, runs int) (steps []sweepStep) {
 	for run := range runs {
 		for _, b := range brokers {
-			if !b.isForeign() {
+			turn := runs - 1 // weida's last run is the one with a profile
+			if b.isForeign() {
+				turn = slices.Index(foreignRivals, b.kind) % runs
+			}
+			if !b.startsSlowly(group[0].Queues) {
 				steps = appendStep(steps, b, run+1, group, 1)
-			} else if run == slices.Index(foreignRivals, b.kind)%runs {
+			} else if run == turn {
 				steps = appendStep(steps, b, run+1, group, runs)
 			}
 		}
@@ -152,12 +159,13 @@ func (s *sweepRun) attempt(step sweepStep, p *progress) error {
 // start starts the driver of a step.
 func (s *sweepRun) start(dir string, step sweepStep) (*runner.Process, load.Ready, error) {
 	ctx, b := context.Background(), step.broker
+	args := append([]string{strconv.Itoa(step.points[0].Queues)}, b.flags...)
 	if b.isForeign() {
+		args = append(args, "--limit", s.o.rivalLimit.String())
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, s.o.rivalLimit)
 		defer cancel()
 	}
-	args := append([]string{strconv.Itoa(step.points[0].Queues)}, b.flags...)
 	driver, ready, err := runner.StartChildWith[load.Ready](ctx, b.program, dir, b.kind, args)
 	if err != nil && ctx.Err() != nil {
 		err = fmt.Errorf("%w within %v", errNotReady, s.o.rivalLimit)

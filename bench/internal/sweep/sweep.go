@@ -74,7 +74,7 @@ The brokers take turns, and only one runs at a time.
 
 The default plan has four parts, with incompressible bodies:
 
-  queues    1, 16, 128, 1000, 5000, 10000 and 100000 queues; 256 B; 256 messages in flight over all queues
+  queues    1, 16, 128, 1000, 10000 and 100000 queues; 256 B; 256 messages in flight over all queues
   consume   the same up to 10000 queues, and each queue has a consumer that settles
   sizes     one queue; 16 KiB, 70 KB and 1 MiB; 32 in flight
   window    one queue; 1 KB to 1 MiB; the producer's default window (other brokers skip such points)

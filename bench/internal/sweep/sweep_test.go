@@ -91,6 +91,17 @@ func TestScheduleWithManyQueues(t *testing.T) {
 	}
 }
 
+func TestScheduleCreatesTheMostQueuesOnce(t *testing.T) {
+	var got []string
+	plan := []Workload{{Part: PartCustom, Queues: drivers.QueuesMax}, {Part: PartCustom, Queues: drivers.ProducersMax}}
+	for _, s := range schedule(plan, []*sweepBroker{{name: "w"}}, 3) {
+		got = append(got, fmt.Sprintf("%dx%d", len(s.points), s.points[0].Queues))
+	}
+	if want := "1x10000 1x10000 1x10000 3x100000"; strings.Join(got, " ") != want {
+		t.Errorf("%v, want %s", got, want)
+	}
+}
+
 func TestScheduleStartsRabbitMQOnce(t *testing.T) {
 	var got []string
 	for _, s := range schedule(namedPoints()[:1], []*sweepBroker{{name: "w"}, {name: "r", kind: drivers.RabbitName}}, 3) {
@@ -123,11 +134,11 @@ func TestSlowRivalLeavesTheSweep(t *testing.T) {
 		t.Fatal(err)
 	}
 	s := &sweepRun{o: Bench{rivalLimit: time.Millisecond}, dir: t.TempDir(), passes: make(map[passKey][]cluster.Pass)}
-	plan := namedPoints()[3:7]
+	plan := namedPoints()[3:6]
 	if err := s.run(schedule(plan[1:], []*sweepBroker{rival}, 1), io.Discard); err != nil {
 		t.Fatal(err)
 	}
-	if want := []limit{{natsAlways, 5000, "its queues were not ready within 1ms"}}; !slices.Equal(s.limits, want) {
+	if want := []limit{{natsAlways, 10000, "its queues were not ready within 1ms"}}; !slices.Equal(s.limits, want) {
 		t.Errorf("the limits are %v", s.limits)
 	}
 	pass := []cluster.Pass{{Result: load.Result{Messages: 1, Took: time.Second}}}
@@ -182,7 +193,7 @@ func TestSweepTargets(t *testing.T) {
 		"1000 queues, 256 B, times nats-always: 2.00",
 		"MB/s at the default window, times that of the next smaller size: 0.50",
 	}
-	if len(r.Gates) != 4+5+6+1+3+1 || !slices.Equal(missed, want) {
+	if len(r.Gates) != 4+4+5+1+3+1 || !slices.Equal(missed, want) {
 		t.Errorf("%d targets, of which these are missed:\n%s", len(r.Gates), strings.Join(missed, "\n"))
 	}
 	if f := result.Falls; len(f) != 1 || f[0].From != 64<<10 || f[0].To != 70_000 {
@@ -200,7 +211,7 @@ func TestPlot(t *testing.T) {
 	if err := xml.Unmarshal(result.Plot(r), &image); err != nil {
 		t.Fatal(err)
 	}
-	if want := 3*(7+6+3) + 8; len(image.Marks) != want {
+	if want := 3*(6+5+3) + 8; len(image.Marks) != want {
 		t.Errorf("%d marks, want %d", len(image.Marks), want)
 	}
 }
