@@ -9,6 +9,7 @@ import (
 	"os"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"weida/bench/internal/cluster"
@@ -68,6 +69,10 @@ func ServeWeida(driver, dir string, spec cluster.Spec, batch int) error {
 type Weida struct {
 	*cluster.Cluster
 	Want wire.Want
+
+	// singles counts the messages that have a producer of their own. It selects their queue, so that a pass does not begin
+	// with the queues that the pass before has left open.
+	singles atomic.Int64
 }
 
 // Start starts a cluster and opens the given number of connections to it.
@@ -83,7 +88,7 @@ func Start(ctx context.Context, dir string, spec cluster.Spec, want wire.Want, c
 			return nil, errors.Join(err, n.Remove())
 		}
 	}
-	return &Weida{n, want}, nil
+	return &Weida{Cluster: n, Want: want}, nil
 }
 
 // Run runs one pass with this process as the client.
@@ -166,6 +171,7 @@ func (s *weidaSession) Send(ctx context.Context, queue int, body []byte, done fu
 	}
 	m.RoutingKey = s.routingKey
 	if d := s.driver; s.producers[queue] == nil {
+		queue = int(d.singles.Add(1)) % d.Spec.Queues
 		c, one := d.Clients[queue%len(d.Clients)], slices.Values([]client.Message{m})
 		go func() { done(testbed.PublishAll(ctx, c, cluster.QueueName(queue), d.Want, one)) }()
 		return nil

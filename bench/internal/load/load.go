@@ -80,17 +80,24 @@ type Session interface {
 }
 
 // Count returns how much a counter of messages rises in d. It goes on after d until the rise is at least least, so a
-// machine that stalls for all of d gives a low rate instead of none.
+// machine that stalls for all of d gives a low rate instead of none. It fails if the counter stands still for a minute.
 func Count(ctx context.Context, d time.Duration, least int64, counter func() int64) (r Result, err error) {
 	began, before := time.Now(), counter()
 	if err := Pause(ctx, d); err != nil {
 		return r, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, timeout)
+	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	stalled := time.AfterFunc(timeout, cancel)
+	defer stalled.Stop()
 	err = Await(ctx, func() error {
-		if r.Messages = counter() - before; r.Messages < least {
-			return fmt.Errorf("only %d of %d messages were complete within %v", r.Messages, least, timeout)
+		rise := counter() - before
+		if rise > r.Messages {
+			stalled.Reset(timeout)
+		}
+		r.Messages = rise
+		if rise < least {
+			return fmt.Errorf("only %d of %d messages were complete, and no further one within %v", rise, least, timeout)
 		}
 		return nil
 	})
