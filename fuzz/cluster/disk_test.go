@@ -12,7 +12,15 @@ type disk struct {
 }
 
 // read dumps the disks of all nodes, which must not be running.
-func (r *rig) read(at history.DumpAt) (all []disk) {
+func (r *rig) read(at history.DumpAt) []disk {
+	r.t.Helper()
+	all, err := r.tryRead(at)
+	r.must(err)
+	return all
+}
+
+// tryRead is read for disks whose recovery may fail.
+func (r *rig) tryRead(at history.DumpAt) (all []disk, _ error) {
 	r.t.Helper()
 	for _, x := range r.nodes {
 		if x.Alive() {
@@ -25,10 +33,12 @@ func (r *rig) read(at history.DumpAt) (all []disk) {
 			}
 			d.groups[group] = append(d.groups[group], e)
 		})
-		r.must(err)
+		if err != nil {
+			return nil, err
+		}
 		all = append(all, d)
 	}
-	return all
+	return all, nil
 }
 
 // offsets returns the offsets of a group's messages that are in the snapshot, or in the log with their body.

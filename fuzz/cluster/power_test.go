@@ -236,20 +236,31 @@ func (c *cuts) once() {
 }
 
 // cutAndCheck waits for some load, cuts all nodes, and describes the confirmed messages that are on too few disks.
-func (c *cuts) cutAndCheck() (short []string) {
+func (c *cuts) cutAndCheck() []string {
+	c.r.t.Helper()
+	short, err := c.cutAndRecover()
+	c.r.must(err)
+	return short
+}
+
+// cutAndRecover is cutAndCheck, but returns the error of a disk's recovery.
+func (c *cuts) cutAndRecover() (short []string, err error) {
 	r := c.r
 	r.t.Helper()
 	r.awaitConfirmed(1+c.rng.IntN(60), c.queues...)
 	loss := r.cut(c.rng, c.keep, r.nodes...)
 	c.total.Unflushed, c.total.Kept = c.total.Unflushed+loss.Unflushed, c.total.Kept+loss.Kept
 	c.done++
-	c.disks = r.read(history.AtPowerCut)
+	c.disks, err = r.tryRead(history.AtPowerCut)
+	if err != nil {
+		return nil, err
+	}
 	for _, l := range c.queues {
 		for _, why := range l.underReplicated(c.disks) {
 			short = append(short, fmt.Sprintf("cut %d: %s", c.done, why))
 		}
 	}
-	return short
+	return short, nil
 }
 
 // serve starts all nodes and waits until every queue confirms again.

@@ -39,7 +39,15 @@ func TestPowerSeesWhatIsNotFlushed(t *testing.T) {
 			c.keep = func() powercut.Keep { return powercut.Nothing }
 			for c.done < 10 {
 				r.setLatency(10 * diskLatency) // so that confirmations run ahead of the flushes of all disks at once
-				for _, violation := range c.cutAndCheck() {
+				short, err := c.cutAndRecover()
+				// A log that confirms early also records that too much is flushed. If that record survives the cut,
+				// recovery reports the loss before the test can count it.
+				if err != nil && strings.Contains(err.Error(), "but the log was promised to be flushed") {
+					t.Log(err)
+					return
+				}
+				r.must(err)
+				for _, violation := range short {
 					if strings.Contains(violation, "but 0 disks hold it") {
 						t.Log(violation)
 						return // the producers end with the test
