@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/rabbitmq/amqp091-go"
-	"golang.org/x/sync/errgroup"
 
 	"weida/bench/internal/load"
+	"weida/bench/internal/runner"
 )
 
 // Queue is a durable queue.
@@ -63,17 +63,10 @@ func (d *Driver) Version() string {
 
 // eachQueue calls f for every queue and its node, for several at a time.
 func (d *Driver) eachQueue(f func(i int, name string, n node) error) error {
-	var all errgroup.Group
-	all.SetLimit(32)
-	for i, q := range d.queues {
-		all.Go(func() error {
-			if err := f(i, q.Name, d.nodes[q.Node]); err != nil {
-				return fmt.Errorf("%s: %w", q.Name, err)
-			}
-			return nil
-		})
-	}
-	return all.Wait()
+	return runner.ForEach(len(d.queues), 32, func(i int) error {
+		q := d.queues[i]
+		return runner.Within(q.Name, f(i, q.Name, d.nodes[q.Node]))
+	})
 }
 
 // DeclareQuorumQueues declares each queue on its node, as a quorum queue with a member on every node.

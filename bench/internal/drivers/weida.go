@@ -9,7 +9,6 @@ import (
 	"os"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"weida/bench/internal/cluster"
@@ -69,10 +68,6 @@ func ServeWeida(driver, dir string, spec cluster.Spec, batch int) error {
 type Weida struct {
 	*cluster.Cluster
 	Want wire.Want
-
-	// singles counts the messages that have a producer of their own. It selects their queue, so that a pass does not begin
-	// with the queues that the pass before has left open.
-	singles atomic.Int64
 }
 
 // Start starts a cluster and opens the given number of connections to it.
@@ -88,7 +83,7 @@ func Start(ctx context.Context, dir string, spec cluster.Spec, want wire.Want, c
 			return nil, errors.Join(err, n.Remove())
 		}
 	}
-	return &Weida{Cluster: n, Want: want}, nil
+	return &Weida{n, want}, nil
 }
 
 // Run runs one pass with this process as the client.
@@ -170,10 +165,8 @@ func (s *weidaSession) Send(ctx context.Context, queue int, body []byte, done fu
 		m = client.Message{Body: bytes.NewReader(body), Length: int64(len(body))}
 	}
 	m.RoutingKey = s.routingKey
-	if d := s.driver; s.producers[queue] == nil {
-		queue = int(d.singles.Add(1)) % d.Spec.Queues
-		c, one := d.Clients[queue%len(d.Clients)], slices.Values([]client.Message{m})
-		go func() { done(testbed.PublishAll(ctx, c, cluster.QueueName(queue), d.Want, one)) }()
+	if s.producers[queue] == nil {
+		go func() { done(s.driver.publishOne(ctx, queue, m)) }()
 		return nil
 	}
 	return s.producers[queue].Send(ctx, m, func(r client.Result) {
@@ -182,6 +175,17 @@ func (s *weidaSession) Send(ctx context.Context, queue int, body []byte, done fu
 		}
 		done(testbed.CheckResult(r, s.driver.Want))
 	})
+}
+
+// publishOne opens a producer for one message. The producer has an id, so it sends the message again if the leader of
+// the newly opened queue changes.
+func (d *Weida) publishOne(ctx context.Context, queue int, m client.Message) error {
+	options := client.ProducerOptions{Want: d.Want, ID: "bench"}
+	p, err := d.Clients[queue%len(d.Clients)].Producer(ctx, cluster.QueueName(queue), options)
+	if err != nil {
+		return err
+	}
+	return testbed.SendAll(ctx, p, d.Want, slices.Values([]client.Message{m}))
 }
 
 // Verify implements load.Session.

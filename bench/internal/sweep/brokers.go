@@ -53,7 +53,11 @@ func (b *sweepBroker) isRabbitMQ() bool {
 
 // runs reports whether the broker runs a workload. The default window is a property of weida's Go client. Of
 // weida's drivers, only that client runs the large points of a named part. Another build may not hold the largest.
+// Each rival can take ten minutes for those points, so JetStream runs them only with flushes.
 func (b *sweepBroker) runs(w Workload) bool {
+	if w.Queues > slowSetupQueues && w.Part != PartCustom && strings.HasPrefix(b.kind, natsDefault) {
+		return false
+	}
 	if w.Queues > slowSetupQueues && w.Part != PartCustom && !b.isForeign() {
 		thisBuild := b.program == runner.Self && !b.release
 		return (b.kind == drivers.Flushed || b.kind == drivers.WrittenName) && (thisBuild || w.Queues < drivers.QueuesMax)

@@ -12,8 +12,8 @@
 //
 // Each run starts a new cluster for each combination of queue count and body size. From 1,000 queues on, the queues of
 // JetStream and RabbitMQ take too long to create for that: each of their clusters starts once and makes all its passes
-// between two runs of weida. RabbitMQ starts so slowly that it does this at every queue count. weida does it above
-// 10,000 queues.
+// between two runs of weida. RabbitMQ starts so slowly that it does this at every queue count. Above 10,000 queues,
+// each broker makes one pass of at least a minute.
 //
 // A pass fails unless every message got the requested evidence, and the nodes' own counts of stored and settled
 // messages equal the client's. A failure ends the sweep, which still reports what it has measured. JetStream and
@@ -21,7 +21,7 @@
 // that they do not create within --rival-limit, or at a failure with more than 1,000. The plot has a cross there.
 // A rival leaves early if the rate of its last minute would not create the remaining queues in time.
 //
-// Above 10,000 queues, weida's client opens a producer for each message and closes it. The nodes close the replicas of
+// Above 10,000 queues, weida's client opens a producer with an id for each message. The nodes close the replicas of
 // unused queues, so each message then opens three replicas and elects their leader.
 //
 //   - msgs/s, MB/s: the median of the runs.
@@ -30,8 +30,8 @@
 // The report explains its other columns. RSS is taken at the end of a pass. /flush includes the flushes for other
 // programs. Without volumes, requests and KiB are a third of what all programs write. weida-http has a TLS connection
 // for each message in flight, spread over all nodes. It skips the points with consumers or the default window.
-// weida-http-batch sends its bodies in Base64. Of weida's clients, only that for Go runs more than 1,000 queues. Each
-// compression is combined with each durability.
+// weida-http-batch sends its bodies in Base64. Of weida's clients, only that for Go runs more than 1,000 queues.
+// nats-default does not run them. Each compression is combined with each durability.
 //
 // A node's profile begins after the warm-up, and covers the duration rounded up to whole seconds.
 //

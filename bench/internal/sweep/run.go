@@ -39,11 +39,15 @@ func schedule(plan []Workload, brokers []*sweepBroker, runs int) (steps []sweepS
 	}
 	var last []sweepStep
 	groups = slices.DeleteFunc(groups, func(group []Workload) bool {
-		slow := slices.ContainsFunc(brokers, func(b *sweepBroker) bool { return b.startsSlowly(group[0].Queues) })
-		if slow {
+		switch queues := group[0].Queues; {
+		case queues > drivers.ProducersMax:
+			last = append(last, interleave(group, brokers, 1)...)
+		case queues >= slowSetupQueues && slices.ContainsFunc(brokers, (*sweepBroker).isForeign):
 			last = append(last, interleave(group, brokers, runs)...)
+		default:
+			return false
 		}
-		return slow
+		return true
 	})
 	for run := range runs {
 		for _, group := range groups {
@@ -62,23 +66,18 @@ func schedule(plan []Workload, brokers []*sweepBroker, runs int) (steps []sweepS
 // slowSetupQueues is the number of queues from which another broker needs minutes to create and remove them.
 const slowSetupQueues = 1000
 
-// startsSlowly reports whether the broker needs minutes for a cluster with so many queues.
-func (b *sweepBroker) startsSlowly(queues int) bool {
-	return queues > drivers.ProducersMax || b.isForeign() && queues >= slowSetupQueues
-}
+// longPass is the least duration of a pass above drivers.ProducersMax queues. Such a cluster takes many minutes to
+// create, so it makes one pass. Its replicas close in bursts, which a short pass could miss.
+const longPass = time.Minute
 
-// interleave returns steps in which each cluster that starts slowly does so once, and makes all its passes. These
-// clusters run between the runs of the others.
+// interleave returns steps in which each cluster of another broker starts once and makes all its passes. These clusters
+// run between the runs of weida.
 func interleave(group []Workload, brokers []*sweepBroker, runs int) (steps []sweepStep) {
 	for run := range runs {
 		for _, b := range brokers {
-			turn := runs - 1 // weida's last run is the one with a profile
-			if b.isForeign() {
-				turn = slices.Index(foreignRivals, b.kind) % runs
-			}
-			if !b.startsSlowly(group[0].Queues) {
+			if !b.isForeign() {
 				steps = appendStep(steps, b, run+1, group, 1)
-			} else if run == turn {
+			} else if run == slices.Index(foreignRivals, b.kind)%runs {
 				steps = appendStep(steps, b, run+1, group, runs)
 			}
 		}
@@ -211,7 +210,12 @@ func (s *sweepRun) spec(step sweepStep, w Workload) load.Spec {
 	spec := load.Spec{
 		Bytes: w.Bytes, JSON: w.JSON, InFlight: w.InFlight, Consume: w.Consume, Warm: warm, Duration: s.o.duration,
 	}
-	if s.o.profile != "" && step.run == s.o.runs && !step.broker.release {
+	lastRun := step.run == s.o.runs
+	if w.Queues > drivers.ProducersMax {
+		spec.Duration = max(spec.Duration, longPass)
+		lastRun = true
+	}
+	if s.o.profile != "" && lastRun && !step.broker.release {
 		size := new(report.SizeFlag(w.Bytes))
 		spec.Profile = filepath.Join(s.o.profile, fmt.Sprintf("%s-%s-%d-%v", step.broker.name, w.Part, w.Queues, size))
 		if w.Part == PartCustom && w.Consume {

@@ -97,7 +97,7 @@ func TestScheduleCreatesTheMostQueuesOnce(t *testing.T) {
 	for _, s := range schedule(plan, []*sweepBroker{{name: "w"}}, 3) {
 		got = append(got, fmt.Sprintf("%dx%d", len(s.points), s.points[0].Queues))
 	}
-	if want := "1x10000 1x10000 1x10000 3x100000"; strings.Join(got, " ") != want {
+	if want := "1x10000 1x10000 1x10000 1x100000"; strings.Join(got, " ") != want {
 		t.Errorf("%v, want %s", got, want)
 	}
 }
@@ -119,6 +119,7 @@ func TestWhoRunsTheLargestPoint(t *testing.T) {
 		{kind: drivers.AMQPName},
 		{kind: natsAlways + drivers.TLSSuffix},
 		{kind: drivers.RabbitTLS},
+		{kind: natsDefault},
 	}
 	for part, want := range map[string]int{partQueues: 3, PartCustom: len(brokers)} {
 		if steps := schedule([]Workload{{part, drivers.QueuesMax, 256, 8, false, false}}, brokers, 1); len(steps) != want {
@@ -193,7 +194,7 @@ func TestSweepTargets(t *testing.T) {
 		"1000 queues, 256 B, times nats-always: 2.00",
 		"MB/s at the default window, times that of the next smaller size: 0.50",
 	}
-	if len(r.Gates) != 4+4+5+1+3+1 || !slices.Equal(missed, want) {
+	if len(r.Gates) != 4+2+5+1+3+1 || !slices.Equal(missed, want) {
 		t.Errorf("%d targets, of which these are missed:\n%s", len(r.Gates), strings.Join(missed, "\n"))
 	}
 	if f := result.Falls; len(f) != 1 || f[0].From != 64<<10 || f[0].To != 70_000 {
@@ -211,7 +212,7 @@ func TestPlot(t *testing.T) {
 	if err := xml.Unmarshal(result.Plot(r), &image); err != nil {
 		t.Fatal(err)
 	}
-	if want := 3*(6+5+3) + 8; len(image.Marks) != want {
+	if want := 3*(4+4+3) + 2*(2+1) + 8; len(image.Marks) != want {
 		t.Errorf("%d marks, want %d", len(image.Marks), want)
 	}
 }
