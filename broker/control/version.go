@@ -16,9 +16,9 @@ const (
 	// FirstClusterVersion is the version of a cluster whose log has no Raise.
 	FirstClusterVersion uint32 = 1
 	// MinClusterVersion is the lowest cluster version at which this build serves. It is that of the previous release.
-	MinClusterVersion uint32 = 11
+	MinClusterVersion uint32 = 12
 	// MaxClusterVersion is the highest cluster version that this build supports.
-	MaxClusterVersion uint32 = 12
+	MaxClusterVersion uint32 = 13
 	// OperationsVersion is the cluster version that clients as resources, backup and recovery need.
 	OperationsVersion uint32 = 4
 	// DeliveryVersion is the cluster version that headers, delivery policies, delays and tokens need.

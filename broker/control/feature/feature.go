@@ -1,6 +1,6 @@
 // Package feature names the cluster version that each feature needs. A node uses a feature only once the cluster has
 // reached that version, because an older node could not read its commands, snapshots or frames. A node serves only
-// from version 11 on, so only decoders and the replay of old logs use the lower numbers. Package control names the
+// from version 12 on, so only decoders and the replay of old logs use the lower numbers. Package control names the
 // features of the versions up to 7.
 package feature
 
