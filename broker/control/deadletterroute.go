@@ -51,8 +51,8 @@ func (s *State) DeadLetterTargets(uid uint64, m routing.Message) (_ []Queue, why
 	case whyNot != "":
 		return nil, whyNot
 	case source.Spec.Delays && s.exchanges.byName[p.DeadLetterExchange] == nil:
-		return nil, fmt.Sprintf("the delayed exchange %q has ended; its due messages wait a few minutes for the next "+
-			"exchange of that name", p.DeadLetterExchange)
+		return nil, fmt.Sprintf("the delayed exchange %q has ended; its due messages wait for the next exchange of "+
+			"that name, those of AMQP for a few minutes", p.DeadLetterExchange)
 	case source.Spec.Delays:
 		return s.boundTargets("delayed exchange", p.DeadLetterExchange, &m)
 	case p.DeadLetterExchange != "":

@@ -84,7 +84,8 @@ func (j *judge) strandDelayed(exchange string) {
 	if !exists {
 		return
 	}
-	const text = "exchange/%s drops each delayed message that no binding matches any more; it has %s"
+	const text = "exchange/%s delivers no delayed message that no binding matches any more, and drops those of AMQP; " +
+		"it has %s"
 	switch live := j.Live(&q); {
 	case live == nil:
 		j.harm(status.HarmMessages, text, exchange, "an unknown number")

@@ -97,13 +97,13 @@
 //   - many messages wait: The leader remembers how many of the first ones wait for blocked targets, and a plan begins
 //     behind them.
 //   - bindings: The mover's registry is as recent as that of a publish.
-//   - no route: The mover lets its registry catch up, routes again, and then drops and counts the message. One that a
-//     stopped binding matches waits.
+//   - no route: The message waits, and is reported. If it was published over AMQP, the mover lets its registry catch
+//     up, routes again, and then drops and counts it, unless a stopped binding matches.
 //   - the life of the queue: The control leader creates it, with three replicas once the cluster has three members. A
 //     publisher waits for that. A refusal by this queue never counts as "unbound".
 //   - X is deleted: The same entry deletes the queue.
-//   - X ends with its last binding: The queue stays for the next exchange of that name. Due messages wait five minutes
-//     for one, and as long again for their bindings. The queue expires only when it is empty.
+//   - X ends with its last binding: The queue stays for the next exchange of that name. Due messages of AMQP wait five
+//     minutes for one, and as long again for their bindings. The queue expires only when it is empty.
 //   - a backup: The queue names X as its dead-letter exchange, so it is copied before its targets, or held in a cycle.
 //     A restore sets restoring until all bindings exist, and the mover waits for that.
 //

@@ -65,8 +65,8 @@ func (r *deadLetterRouter) readableDue(h wire.Headers, past *messagePast) routin
 	return routing.Message{Header: table.Lookup, HeaderType: table.Type, HeaderBytes: table.Bytes()}
 }
 
-// hasNoRoute reports whether a due message that reaches no queue is dropped. One that a stopped route matches waits.
-// So does one that a successor of its auto-delete exchange may yet get a binding for.
+// hasNoRoute reports whether a due message that reaches no queue is dropped, if it is droppable. One that a stopped
+// route matches waits. So does one that a successor of its auto-delete exchange may yet get a binding for.
 func (m *Mover) hasNoRoute(s *control.State, exchange string, msg *routing.Message) bool {
 	e, found := s.Exchange(exchange)
 	now := m.q.Clock().Now()

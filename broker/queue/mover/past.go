@@ -20,6 +20,9 @@ type messagePast struct {
 	asksForDelay bool
 	// trusted says that it is a due message whose origin a mover or an admin has written.
 	trusted bool
+	// droppable says that it is a due message which ends if it has no route. It was published over AMQP, where the
+	// plugin of RabbitMQ does that, or a maximum length has dropped it.
+	droppable bool
 	// expiredIn has the queues in which it has expired or was dropped since a consumer last failed on it, the most
 	// recent first.
 	expiredIn []string
@@ -63,6 +66,11 @@ func (m *Mover) pastOf(msg *queue.Message) (messagePast, *moveFailure) {
 	if m.routesDue() && headers.Get(wire.HeaderOriginQueue) != "" {
 		stored, _ := m.source.messageAt(msg.Offset)
 		past.trusted = stored.TrustedOrigin
+	}
+	if m.routesDue() {
+		_, amqp := headers.Lookup(wire.HeaderAMQPProperties)
+		died := deaths.Of(headers)
+		past.droppable = amqp || (past.trusted && len(died) > 0 && died[0].Reason == queue.DeadMaxLength.String())
 	}
 	m.pasts.byOffset[msg.Offset] = past
 	return past, nil

@@ -218,7 +218,7 @@ func (r *deadLetterRouter) routeHeaders(msg *queue.Message, keys routedBy) *dead
 	if past.asksForDelay && readable.AsksDelay != nil {
 		route = cmp.Or(r.begunRoute(msg, keys, readable, route), route)
 	}
-	if route.why != nil && route.why.code == wire.UnknownQueue && !past.asksForDelay && !r.stamp.Due {
+	if route.why != nil && route.why.code == wire.UnknownQueue && !past.asksForDelay && !past.droppable {
 		past.unrouted, past.routesVersion, past.exchange = route, r.routesVersion, r.policy.DeadLetterExchange
 		r.m.pasts.byOffset[msg.Offset] = past
 	}

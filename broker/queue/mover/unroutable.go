@@ -55,7 +55,14 @@ func (m *Mover) keepsAll() bool {
 }
 
 func (p *deadLetterPlanner) isUnroutable(msg *queue.Message, route *deadLetterRoute) bool {
-	return p.drops && p.view.MayDrop(msg.Offset) && route.unmatched && !p.m.awaitsBindings(msg)
+	if !p.drops || !route.unmatched || !p.view.MayDrop(msg.Offset) {
+		return false
+	}
+	if p.m.routesDue() {
+		past, _ := p.m.pastOf(msg) // an unreadable message stays
+		return past.droppable
+	}
+	return !p.m.awaitsBindings(msg)
 }
 
 // awaitsBindings reports whether a restore, or the creator of a late exchange, may have yet to make the bindings of a

@@ -3,12 +3,14 @@ package exchange
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/broker/wire/amqp/properties"
+	"weida/broker/wire/routing"
 	"weida/broker/wire/schedule"
 	"weida/internal/host/wait"
 )
@@ -45,6 +47,34 @@ func (m *Message) routeHeld(find func(*control.State)) {
 			return
 		}
 	}
+}
+
+// checkBehindDelays refuses a message that would be refused if it were due now. A delayed exchange that has no route
+// for the message gets no copy. An AMQP publisher is not checked, as in RabbitMQ's plugin.
+func (p *Publisher) checkBehindDelays(m *Message, size uint64) *wire.Error {
+	var noRoute *wire.Error
+	routed := m.queues[:0]
+	for _, q := range m.queues {
+		if q.holds {
+			due := &Message{
+				router: m.router, exchange: strings.TrimPrefix(q.name, routing.DelayQueuePrefix), keys: m.keys,
+				message: m.message, outdated: m.outdated, asIfDue: true,
+			}
+			due.route(func(s *control.State) { due.queues, noRoute = p.finder.route(s, due) })
+			if !due.hasRoute() {
+				continue
+			}
+			if refused := due.checkQueues(size); refused != nil {
+				return refused
+			}
+		}
+		routed = append(routed, q)
+	}
+	m.queues = routed
+	if len(routed) == 0 && noRoute == ErrStopped {
+		return m.router.refuse(noRoute)
+	}
+	return nil
 }
 
 // readDelay sets m.delay if the message has passed a delayed exchange and asks it for a delay. The code of a refusal is

@@ -1,7 +1,6 @@
 package exchange
 
 import (
-	"errors"
 	"fmt"
 	"time"
 
@@ -76,18 +75,16 @@ func (m *Message) readable() routing.Message {
 // route returns the queues that a message reaches from its exchange. It is for the argument of Message.route.
 func (f *finder) route(s *control.State, routed *Message) ([]*destination, *wire.Error) {
 	f.update(s)
-	routes, name, key := control.RoutesOf(s), routed.exchange, routed.keys.First
+	routes, name := control.RoutesOf(s), routed.exchange
 	exchange, _ := routes.Exchange(name)
-	if routes.IsInternal(exchange) {
+	if routes.IsInternal(exchange) && !routed.asIfDue {
 		return nil, &wire.Error{Code: wire.NotAllowed, Detail: fmt.Sprintf(
 			"The exchange %.80q is internal, so only other exchanges and dead letters reach it", name)}
 	}
-	routed.mayBeHeld = s.ClusterVersion() >= feature.DelayQueues && !routed.passesDelays
+	routed.mayBeHeld = s.ClusterVersion() >= feature.DelayQueues && !routed.passesDelays && !routed.asIfDue
 	m := routed.readable()
 	var err error
 	switch f.routed, err = routes.RouteMessage(f.routed[:0], exchange, &m); {
-	case errors.Is(err, routing.ErrTooManyTargets):
-		return nil, &wire.Error{Code: wire.TooManyTargets, Detail: fmt.Sprintf("The routing key is %q", key)}
 	case err != nil:
 		return nil, unknownExchange(name)
 	case len(f.routed) == 0 && routes.WouldRoute(exchange, &m):

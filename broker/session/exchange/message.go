@@ -44,6 +44,7 @@ type Message struct {
 	former, served []*destination
 
 	passesDelays bool // it repeats a message that no delayed exchange has held; see retry.go
+	asIfDue      bool // it only finds the queues behind a delayed exchange; see checkBehindDelays
 	mayBeHeld    bool // otherwise, the cluster has reached feature.DelayQueues
 	awaitsQueue  bool // a delayed exchange on its way has no queue yet
 
@@ -54,7 +55,9 @@ type Message struct {
 }
 
 // check refuses a message with a body of the given size if one of its queues would. It also reads the delay.
-func (m *Message) check(size uint64) *wire.Error {
+func (m *Message) check(size uint64) *wire.Error { return cmp.Or(m.checkQueues(size), m.readDelay()) }
+
+func (m *Message) checkQueues(size uint64) *wire.Error {
 	for _, q := range m.queues {
 		if refused := q.check(m.message.Want, size); refused != nil {
 			if refused.Code == wire.TooLarge {
@@ -63,7 +66,7 @@ func (m *Message) check(size uint64) *wire.Error {
 			return refused
 		}
 	}
-	return m.readDelay()
+	return nil
 }
 
 // RequireRoute refuses a message whose queues are all ownerless. It is for a publisher that wants to know of a message

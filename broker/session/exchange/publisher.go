@@ -95,7 +95,11 @@ func (p *Publisher) Route(f *wire.Publish) (*Message, *wire.Error) {
 	if refused := p.routeRetry(m); refused != nil {
 		return nil, refused
 	}
-	if refused := cmp.Or(m.RequireRoute(), m.check(max(f.Length, uint64(len(f.Body))))); refused != nil {
+	size := max(f.Length, uint64(len(f.Body)))
+	if refused := p.checkBehindDelays(m, size); refused != nil {
+		return nil, refused
+	}
+	if refused := cmp.Or(m.RequireRoute(), m.check(size)); refused != nil {
 		return nil, refused
 	}
 	return m, nil

@@ -94,6 +94,8 @@ func startWithAMessageIn(t *testing.T, queue string) *testCluster {
 	p, err := c.client.ExchangeProducer(c.Ctx, "later", client.ProducerOptions{})
 	succeed(t, err)
 	m.Headers = wire.Headers{{Key: "x-delay", Value: "5000"}}
+	c.Bind("later", control.Binding{Queue: "demo"})
 	c.Publish(p, m)
+	c.Unbind("later", control.Binding{Queue: "demo"})
 	return c
 }
