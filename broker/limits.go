@@ -53,7 +53,7 @@ func routingLimits() []LimitRow {
 			"message groups of a queue; messages of one group",
 			fmt.Sprintf("%d; none, or `limits.groupMessages`", queue.MessageGroupsMax), code(wire.QueueFull),
 		},
-		{"queues that one message is routed to", fmt.Sprint(wire.TargetsMax), code(wire.TooManyTargets)},
+		{"queues that bindings lead one message to", fmt.Sprint(wire.TargetsMax), code(wire.RegistryFull) + " for the bind"},
 		{
 			"body of a message to an exchange", size(wire.RoutedBodyMax) + "; a node holds all of it in memory",
 			code(wire.TooLarge) + "; a body waits for memory",

@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"encoding/base64"
 	"encoding/json"
-	"errors"
 	"iter"
 	"slices"
 	"strconv"
@@ -138,7 +137,7 @@ func (s *resourceRoutes) readBind(c *httpapi.Call, remove bool) (control.Bind, e
 	if !r.Restore {
 		command.By = c.Caller.Who.Name
 	} else if !remove {
-		s.node.ReadState(func(state *control.State) { command.IgnoreQuotas = len(state.Quotas()) > 0 })
+		command.IgnoreQuotas = true
 	}
 	return command, s.mayBind(c, r, remove)
 }
@@ -207,9 +206,8 @@ func (s *resourceRoutes) route(c *httpapi.Call) (status.RouteResponse, error) {
 	m.Deferral = new(routing.Deferral)
 	for again := true; again && err == nil; again = m.Deferral.Run(m) {
 		err = s.withResource(c, exchanges, func(state *control.State, uid uint64) {
-			var err error
-			targets, err = control.RoutesOf(state).RouteMessage(nil, uid, &m)
-			a.Routable, a.TooManyTargets = len(targets) > 0, errors.Is(err, routing.ErrTooManyTargets)
+			targets, _ = control.RoutesOf(state).RouteMessage(nil, uid, &m) // it fails only if it is deferred
+			a.Routable = len(targets) > 0
 		})
 	}
 	for _, t := range targets {

@@ -84,7 +84,7 @@ func (s *resourceRoutes) reachedQueues(c *httpapi.Call, keys []string) (map[uint
 			return nil, httpapi.WrongField("routingKeys", "a key has %d bytes: at most %d are allowed", len(key), routing.KeyMax)
 		}
 		err := s.withResource(c, exchanges, func(state *control.State, uid uint64) {
-			targets, _ = control.RoutesOf(state).Route(targets[:0], uid, key) // with too many targets, no queue gets a copy
+			targets, _ = control.RoutesOf(state).Route(targets[:0], uid, key) // a key that is too long reaches no queue
 		})
 		if err != nil {
 			return nil, err

@@ -67,13 +67,16 @@ func (r Result) Copies() []Copy {
 	return list
 }
 
+// copiesMax is more than the queues of any cluster.
+const copiesMax = 1 << 18
+
 // routed collects the copies of a message, and answers it after its last ROUTED frame.
 func (p *Producer) routed(s *producerStream, f *wire.Routed) error {
 	list := f.Copies
 	if s.routed != nil {
 		list = append(s.routed, list...)
 	}
-	if !p.exchange || len(list) > wire.TargetsMax {
+	if !p.exchange || len(list) > copiesMax {
 		return protocolError("unexpected ROUTED for sequence %d", f.Seq)
 	}
 	if s.routed = nil; f.More {

@@ -224,6 +224,30 @@ func (t *exchangeTable) addBindings(e *Exchange, c *Bind, limit int, queues queu
 	return changed, nil
 }
 
+// CheckReach returns why a valid Bind would lead a message to too many queues, or nil. The proposer calls it, so binds
+// that are under way at once may pass the limit together. A restore is not limited.
+func (s *State) CheckReach(c *Bind) *Error {
+	t := &s.exchanges
+	e := t.byName[c.Exchange]
+	if e == nil || c.Remove || c.IgnoreQuotas {
+		return nil
+	}
+	var added []routing.Binding
+	for _, b := range c.Bindings {
+		target, invalid := t.bindable(b.target(), s.queues) // the command reports it
+		if _, exists := t.routes.Find(e.Metadata.UID, target, b.ID()); invalid == nil && !exists {
+			added = append(added, routing.Binding{Target: target, Key: b.Key, Filter: b.filter()})
+		}
+	}
+	key, found := t.routes.Overreaches(e.Metadata.UID, added)
+	if !found {
+		return nil
+	}
+	return &Error{Reason: TooMany, Kind: KindExchange, Name: c.Exchange, Message: fmt.Sprintf("a message with the key %q "+
+		"would reach more than %d queues; remove some bindings first, or let subscribers read one stream", key,
+		routing.TargetsMax)}
+}
+
 // bindable returns a target with its uid, or why it cannot be bound.
 func (t *exchangeTable) bindable(target routing.End, queues queueTable) (routing.End, *Error) {
 	if target.Exchange {

@@ -12,6 +12,10 @@ import (
 
 const whyRouteReturns = "it removes messages, and their dead letters would return to this queue"
 
+// reviewedTargetsMax is the widest route with a fixed key in which the registry looks for a loop. Stored entries replay
+// by it. The mover stops a message that would circle in a wider one.
+const reviewedTargetsMax = 1024
+
 // exchangeRoute is the part of a policy that decides where its dead-letter exchange leads.
 type exchangeRoute struct {
 	exchange, key string
@@ -32,6 +36,9 @@ func (t *exchangeTable) reachedBy(r exchangeRoute) map[uint64]bool {
 	reached := make(map[uint64]bool)
 	if r.fixed && e.Spec.Type != ExchangeHeaders && !e.Spec.Type.hashes() {
 		targets, _ := t.routes.Route(nil, e.Metadata.UID, r.key) // a route that fails reaches no queue
+		if len(targets) > reviewedTargetsMax {
+			return reached
+		}
 		for _, target := range targets {
 			reached[target.UID] = true
 		}

@@ -107,11 +107,15 @@ type ExchangeStatus struct {
 	AlternateStopped string `json:"alternateStopped,omitempty"`
 }
 
+// RoutingOptions returns the settings by which an exchange with the spec routes.
+func (s *ExchangeSpec) RoutingOptions() routing.Options {
+	return routing.Options{Internal: s.Internal, Alternate: s.AlternateExchange, Delayed: s.Delayed, HashOn: s.hashOn()}
+}
+
 func (e *Exchange) options() routing.Options {
-	return routing.Options{
-		Internal: e.Spec.Internal, Alternate: e.Spec.AlternateExchange, AlternateStopped: e.Status.AlternateStopped != "",
-		Delayed: e.Spec.Delayed, HashOn: e.Spec.hashOn(),
-	}
+	o := e.Spec.RoutingOptions()
+	o.AlternateStopped = e.Status.AlternateStopped != ""
+	return o
 }
 
 // exchangeTable is the part of the registry that holds the exchanges and their bindings. The zero value is empty.

@@ -433,3 +433,34 @@ func FuzzExchanges(f *testing.F) {
 		}
 	})
 }
+
+func TestBindBeyondTheReachOfAMessageIsRefused(t *testing.T) {
+	s := NewState()
+	apply := func(c Command) {
+		t.Helper()
+		if res := s.Apply(s.Version()+1, c); res.Err != nil {
+			t.Fatal(res.Err)
+		}
+	}
+	apply(Command{Raise: &Raise{To: MaxClusterVersion}})
+	fanout := &ExchangeSpec{Type: ExchangeFanout}
+	apply(Command{Mutation: &Mutation{Verb: Create, Kind: KindExchange, Name: "x", Exchange: fanout, At: 1}})
+	var list []Binding
+	for i := range routing.TargetsMax + 1 {
+		list = append(list, Binding{Queue: fmt.Sprint(i)})
+		apply(Command{Mutation: &Mutation{Verb: Create, Kind: KindQueue, Name: list[i].Queue, Queue: &QueueSpec{}, At: 1}})
+	}
+	for some := range slices.Chunk(list[1:], bindCountMax) {
+		c := &Bind{Exchange: "x", Bindings: some}
+		if err := s.CheckReach(c); err != nil {
+			t.Fatal(err)
+		}
+		apply(Command{Bind: c})
+	}
+	if err := s.CheckReach(&Bind{Exchange: "x", Bindings: list[:1]}); err == nil || err.Reason != TooMany {
+		t.Errorf("a further queue gets %v", err)
+	}
+	if err := s.CheckReach(&Bind{Exchange: "x", Bindings: list[1:2]}); err != nil {
+		t.Errorf("a repeated bind gets %v", err)
+	}
+}

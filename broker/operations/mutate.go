@@ -201,6 +201,11 @@ func (o *Node) Bind(ctx context.Context, c control.Bind, dry bool) (control.Resu
 	if err := c.Validate(); err != nil {
 		return control.Result{Err: err}, nil
 	}
+	var tooWide *control.Error
+	o.ReadState(func(s *control.State) { tooWide = s.CheckReach(&c) })
+	if tooWide != nil {
+		return control.Result{Err: tooWide}, nil
+	}
 	if dry {
 		return o.registry.TryCommand(control.Command{Bind: &c}), nil
 	}

@@ -127,8 +127,8 @@ var Codes = []Info{
 		RetryLater,
 	},
 	{
-		TooManyTargets, "too_many_targets", "The routing key leads to more than 1,024 queues.", notStored,
-		"Remove bindings, or spread the queues over several keys.", RetryFix,
+		TooManyTargets, "too_many_targets", "The routing key leads to more than 1,024 queues on a node of 0.8.0.",
+		notStored, "Upgrade the node, or remove bindings.", RetryFix,
 	},
 	{
 		BadRoutingKey, "bad_routing_key", "The routing key is invalid.", notStored,

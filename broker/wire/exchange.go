@@ -10,8 +10,8 @@ const (
 const (
 	// RoutingKeyMax is the longest routing key, in bytes.
 	RoutingKeyMax = 255
-	// TargetsMax is the most queues that one message may be routed to.
-	TargetsMax = 1024
+	// TargetsMax is the most queues that bindings may lead one message to. A bind beyond it is refused, and no message.
+	TargetsMax = 16384
 	// RoutedBodyMax is the largest body, in bytes. The node that routes a message keeps it in memory.
 	RoutedBodyMax = 16 << 20
 	// RoutedCopiesMax is the most copies in one Routed frame.

@@ -11,7 +11,6 @@ import (
 	"weida/broker/api/status"
 	"weida/broker/api/wording"
 	"weida/broker/control"
-	"weida/broker/wire"
 )
 
 func newRoute() *cobra.Command {
@@ -45,8 +44,7 @@ func newRoute() *cobra.Command {
 func printRoute(r *status.RouteResponse) error {
 	switch {
 	case r.TooManyTargets:
-		fmt.Fprintf(os.Stderr, "the key %q reaches more than %d queues, so a message would be refused\n", r.Key,
-			wire.TargetsMax)
+		fmt.Fprintf(os.Stderr, "the key %q reaches more queues than this node's release can serve\n", r.Key)
 	case !r.Routable:
 		fmt.Fprintf(os.Stderr, "the key %q reaches no queue; `%s get exchange %s` shows which bindings route\n",
 			r.Key, wording.Self(), wording.ShellQuote(r.Exchange))

@@ -54,9 +54,9 @@ type RouteResponse struct {
 	Exchange string   `json:"exchange"`
 	Key      string   `json:"key"`
 	Queues   []string `json:"queues"` // that the key reaches and the caller may see, sorted
-	// Routable says that the key reaches at least one queue, seen or not, and no more than a message may have.
+	// Routable says that the key reaches at least one queue, seen or not.
 	Routable bool `json:"routable"`
-	// TooManyTargets says that the key reaches too many queues. Queues is then empty.
+	// TooManyTargets is set only by a node of 0.8.0, for more than 1,024 queues. Queues is then empty.
 	TooManyTargets bool `json:"tooManyTargets"`
 }
 

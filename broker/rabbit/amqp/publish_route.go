@@ -194,8 +194,8 @@ func furtherKeys(headers frame.Table) (keys []string, _ error) {
 			}
 		}
 	}
-	if len(keys) > routing.TargetsMax {
-		return nil, mismatch("the headers CC and BCC have %d keys; the limit is %d", len(keys), routing.TargetsMax)
+	if len(keys) > routing.FurtherKeysMax {
+		return nil, mismatch("the headers CC and BCC have %d keys; the limit is %d", len(keys), routing.FurtherKeysMax)
 	}
 	return keys, nil
 }

@@ -16,6 +16,9 @@ const (
 	Patience = 4500 * time.Millisecond
 	// stallTime is how long a queue may leave all its copies unanswered before its backlog is limited.
 	stallTime = time.Second
+	// openingTime is added to the patience for each queue of a wide message, until the queue has answered once. The
+	// nodes open a producer for each, and perhaps its dormant replicas.
+	openingTime = 50 * time.Millisecond
 	// StalledCopiesMax and StalledBytesMax are those limits. They leave a client's stream room for other queues.
 	StalledCopiesMax, StalledBytesMax = 1024, 8 << 20
 )
@@ -52,6 +55,7 @@ type backlog struct {
 	count    int           // guarded by mu; those, and the copies that the producer has
 	bytes    int           // guarded by mu; their size
 	grace    time.Duration // guarded by mu; the longest messageCopy.grace since count was 0
+	opening  time.Duration // guarded by mu; see openingTime
 	progress time.Time     // guarded by mu; the last answer, or the arrival of the first copy after it
 	probed   time.Time     // guarded by mu; the first probe since the last answer of the queue or its leader; or zero
 	used     time.Time     // guarded by mu; the arrival of the last copy
@@ -163,6 +167,7 @@ func (b *backlog) release(c messageCopy, answered bool) {
 	b.count--
 	b.bytes -= c.size()
 	if answered {
+		b.opening = 0
 		b.progress, b.probed = now, time.Time{}
 	}
 }
@@ -211,7 +216,7 @@ func (b *backlog) review(now time.Time) time.Duration {
 	if b.count == 0 {
 		return b.patience
 	}
-	return b.patience + b.grace - now.Sub(b.progress)
+	return b.patience + b.grace + b.opening - now.Sub(b.progress)
 }
 
 // closeIfUnused closes an empty backlog at which no copy has arrived for a time, and reports whether it is closed.

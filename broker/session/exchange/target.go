@@ -44,9 +44,13 @@ func newTarget(r *Router, key targetKey, first messageCopy) *target {
 	if first.numbered {
 		times = senderTiming
 	}
-	return &target{
+	t := &target{
 		router: r, key: key, queue: q, backlog: backlog{timing: times, added: make(chan struct{}, 1), used: time.Now()},
 	}
+	if n := len(first.queues); n >= wideMin {
+		t.opening = min(time.Duration(n)*openingTime, copyTimeMax)
+	}
+	return t
 }
 
 // errUnused and errUnavailable are the reasons for which check ends a producer.

@@ -10,7 +10,7 @@ import (
 
 func TestCostlyRoutingLeavesTheLock(t *testing.T) {
 	var further []string
-	for i := range TargetsMax {
+	for i := range FurtherKeysMax {
 		further = append(further, fmt.Sprint("a.", i%500))
 	}
 	locked, lookups := false, 0

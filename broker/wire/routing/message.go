@@ -48,7 +48,7 @@ func JoinKeys(keys []string) string {
 
 // SplitKeys undoes JoinKeys. It leaves out what cannot be a key, because any producer can set the header.
 func SplitKeys(joined string) (keys []string) {
-	for len(keys) < TargetsMax {
+	for len(keys) < FurtherKeysMax {
 		escaped, rest, found := strings.Cut(joined, ",")
 		if !found {
 			break

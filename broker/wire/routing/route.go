@@ -9,10 +9,9 @@ import (
 
 // The errors of Route.
 var (
-	ErrTooManyTargets = fmt.Errorf("the routing key reaches more than %d queues", TargetsMax)
-	ErrKeyTooLong     = fmt.Errorf("the routing key has more than %d bytes", KeyMax)
-	ErrDeferred       = errors.New("the routing is left to the message's Deferral")
-	ErrNoExchange     = errors.New("the exchange does not exist")
+	ErrKeyTooLong = fmt.Errorf("the routing key has more than %d bytes", KeyMax)
+	ErrDeferred   = errors.New("the routing is left to the message's Deferral")
+	ErrNoExchange = errors.New("the exchange does not exist")
 )
 
 // Route is RouteMessage for a message that has only a routing key.
@@ -35,11 +34,11 @@ func (t *Table) RouteMessage(dst []Target, exchange uint64, m *Message) ([]Targe
 		return t.appendOpen(dst, done.targets), done.err
 	}
 	m.limit()
-	routed, err := t.route(dst, start, m)
+	routed := t.route(dst, start, m)
 	if t.deferIfSpent(start, m) {
 		return dst, ErrDeferred
 	}
-	return routed, err
+	return routed, nil
 }
 
 // appendOpen appends the targets that still take messages.
@@ -55,7 +54,7 @@ func (t *Table) appendOpen(dst, targets []Target) []Target {
 // viaHash marks a pending id whose way has passed an exchange that hashes.
 const viaHash = 1 << 31
 
-func (t *Table) route(dst []Target, start *vertex, m *Message) ([]Target, error) {
+func (t *Table) route(dst []Target, start *vertex, m *Message) []Target {
 	before := len(dst)
 	seen := idSet{size: len(t.vertices.items)}
 	pending := append(make([]uint32, 0, 32), start.id)
@@ -77,8 +76,6 @@ func (t *Table) route(dst []Target, start *vertex, m *Message) ([]Target, error)
 			behindDelay = t.appendMarked(behindDelay, v, m, hashed)
 		case passes:
 			pending = t.appendMarked(pending, v, m, hashed)
-		case len(dst)-before == TargetsMax:
-			return dst[:before], ErrTooManyTargets
 		default:
 			dst = append(dst, Target{
 				Name: v.Name, UID: v.UID, Holds: v.Exchange, Delayed: delayed, Hashed: hashed, Ownerless: t.ownerless[v.UID],
@@ -86,7 +83,7 @@ func (t *Table) route(dst []Target, start *vertex, m *Message) ([]Target, error)
 		}
 	}
 	slices.SortFunc(dst[before:], func(a, b Target) int { return cmp.Compare(a.UID, b.UID) })
-	return dst, nil
+	return dst
 }
 
 // appendMarked is appendNext that sets viaHash. hashed says that the way to the exchange has passed a hash.

@@ -271,20 +271,14 @@ func TestCycleGivesOneCopy(t *testing.T) {
 
 func TestRouteErrors(t *testing.T) {
 	table := tableWith(Fanout)
-	for i := range uint64(TargetsMax + 1) {
-		table.Put(Binding{Source: exchange(1), Target: queue(i + 2)})
-	}
+	table.Put(Binding{Source: exchange(1), Target: queue(2)})
 	for _, c := range []struct {
 		from uint64
 		key  string
 		want error
-	}{{1, "", ErrTooManyTargets}, {2, "", ErrNoExchange}, {1, strings.Repeat("k", KeyMax+1), ErrKeyTooLong}} {
+	}{{2, "", ErrNoExchange}, {1, strings.Repeat("k", KeyMax+1), ErrKeyTooLong}} {
 		if got, err := table.Route(make([]Target, 1), c.from, c.key); !errors.Is(err, c.want) || len(got) != 1 {
 			t.Errorf("got %d targets and %v, want %v", len(got), err, c.want)
 		}
-	}
-	table.CloseQueue(2)
-	if got, err := table.Route(make([]Target, 1), 1, ""); err != nil || len(got) != 1+TargetsMax {
-		t.Errorf("at the limit: %d targets, %v", len(got), err)
 	}
 }

@@ -20,7 +20,7 @@ func (t *Table) Successor(exchange, former uint64, m Message) (_ Target, ok bool
 		switch {
 		case !v.Exchange:
 		case next == nil && v.matcher.typ.Hashes() && t.hasWayOnlyTo(v, former, &m):
-			next, _ = t.route(nil, v, &m) // too many queues are no successor either
+			next = t.route(nil, v, &m)
 		default:
 			pending = t.appendNext(pending, v, &m, false)
 		}
@@ -35,7 +35,7 @@ func (t *Table) Successor(exchange, former uint64, m Message) (_ Target, ok bool
 func (t *Table) hasWayOnlyTo(v *vertex, queue uint64, m *Message) bool {
 	var one [1]Target
 	for b := range v.outgoing.all() {
-		if reached, _ := t.route(one[:0], b.target, m); len(reached) == 1 && reached[0].UID == queue {
+		if reached := t.route(one[:0], b.target, m); len(reached) == 1 && reached[0].UID == queue {
 			return true
 		}
 	}

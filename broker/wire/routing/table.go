@@ -24,10 +24,11 @@ const (
 	Headers Type = "headers" // the binding's Filter matches; keys do not count
 )
 
-// Limits of routing. Package wire has the same values.
+// Limits of routing. Package wire has the first two as well.
 const (
-	KeyMax     = 255  // bytes of a routing key or of a binding's key
-	TargetsMax = 1024 // queues that one message reaches
+	KeyMax         = 255   // bytes of a routing key or of a binding's key
+	TargetsMax     = 16384 // queues that bindings may lead one message to; see reach.go
+	FurtherKeysMax = 1024  // of a message
 )
 
 // Target is a queue that a message reaches.
