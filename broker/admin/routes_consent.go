@@ -130,18 +130,18 @@ func requireConsent(c *httpapi.Call, harms []status.Harm) error {
 	return no
 }
 
-// admitTransfer is requireConsent for a move or a redrive into a named queue. allowDrops is consent too.
-func (o *observer) admitTransfer(c *httpapi.Call, source, target string, allowDrops bool) error {
+// admitTransfer is requireConsent for a move or a redrive into a named queue.
+func (o *observer) admitTransfer(c *httpapi.Call, isMove, allowDrops bool) error {
 	var from, to control.Queue
 	o.node.ReadState(func(state *control.State) {
-		from, _ = state.Queue(source)
-		to, _ = state.Queue(target)
+		from, _ = state.Queue(c.Name)
+		to, _ = state.Queue(c.Query["to"])
 	})
-	transfer := &harm.Transfer{Target: &to, Source: from.Spec.Durability, Replicas: from.Spec.Replicas}
-	v, err := o.judge(c, harm.Change{Transfer: transfer})
-	if allowDrops {
-		v.Harms = nil
+	transfer := &harm.Transfer{Target: &to, Source: from.Spec.Durability, AllowDrops: allowDrops}
+	if !isMove { // the mover refuses a move to fewer replicas
+		transfer.Replicas = from.Spec.Replicas
 	}
+	v, err := o.judge(c, harm.Change{Transfer: transfer})
 	return cmp.Or(err, requireConsent(c, v.Harms))
 }
 

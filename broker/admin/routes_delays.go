@@ -7,6 +7,7 @@ import (
 
 	"weida/broker/admin/httpapi"
 	"weida/broker/api/status"
+	"weida/broker/api/wording"
 	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/broker/wire/routing"
@@ -31,6 +32,31 @@ func refuseIncomplete(c *httpapi.Call, k *kind, list []control.Queue) error {
 }
 
 func isDelayQueue(q control.Queue) bool { return q.Spec.Delays }
+
+// delayedExchangeOf returns the exchange whose messages wait in a queue, or "". That exchange may have ended.
+func (o *observer) delayedExchangeOf(queue string) (exchange string, exists bool) {
+	o.node.ReadState(func(state *control.State) {
+		if q, _ := state.Queue(queue); q.Spec.Delays {
+			exchange = q.Spec.Delivery.DeadLetterExchange
+			e, _ := state.Exchange(exchange)
+			exists = e.Spec.Delayed
+		}
+	})
+	return exchange, exists
+}
+
+// refuseDelayQueueDeletion keeps the queue of a delayed exchange, which would refuse all messages during the drain.
+func (o *observer) refuseDelayQueueDeletion(m *control.Mutation) error {
+	if m.Kind != control.KindQueue || m.Verb != control.Delete {
+		return nil
+	}
+	if exchange, exists := o.delayedExchangeOf(m.Name); exists {
+		return httpapi.Refuse(http.StatusConflict, wire.Unsafe, "this queue belongs to a delayed exchange; `weida delete "+
+			"exchange %s` deletes both, and `weida purge %s` only the messages", wording.ShellQuote(exchange),
+			wording.ShellQuote(m.Name))
+	}
+	return nil
+}
 
 // withoutDelayQueues returns a list without the queues of delayed exchanges. It does not change the list.
 func withoutDelayQueues(list []control.Queue) []control.Queue {

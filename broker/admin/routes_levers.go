@@ -10,6 +10,7 @@ import (
 	"weida/broker/admin/httpapi"
 	"weida/broker/api/harm"
 	"weida/broker/api/status"
+	"weida/broker/api/wording"
 	"weida/broker/control"
 	"weida/broker/wire"
 )
@@ -50,6 +51,11 @@ func (s *queueRoutes) pause(c *httpapi.Call, verb string) (a status.PauseRespons
 	}
 	if c.Given("for") && length == 0 {
 		return a, httpapi.Bad("the parameter for is above 0s; without it, the pause lasts until a resume")
+	}
+	if exchange, _ := s.delayedExchangeOf(c.Name); exchange != "" && verb == "pause" {
+		return a, httpapi.Refuse(http.StatusConflict, wire.Unsafe, "this queue belongs to the delayed exchange %s, whose "+
+			"due messages a pause would not hold back; pause the queues that `weida describe exchange %s` lists",
+			httpapi.Quoted(exchange), wording.ShellQuote(exchange))
 	}
 	r := status.PauseRequest{Resume: verb == "resume", For: length, DryRun: dry}
 	a, err = changeQueue(s, c, func(ctx context.Context, uid uint64) (status.PauseResponse, error) {

@@ -117,7 +117,7 @@ func (s selectionRoutes) take(c *httpapi.Call, verb string) (a status.SelectionR
 		}
 	}
 	if verb == "move" && !r.DryRun {
-		if err := s.admitTransfer(c, c.Name, c.Query["to"], r.AllowDrops); err != nil {
+		if err := s.admitTransfer(c, true, r.AllowDrops); err != nil {
 			return a, err
 		}
 	}

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"fmt"
 	"net/http"
 	"slices"
@@ -36,7 +37,7 @@ func (s *resourceRoutes) judgeMutation(c *httpapi.Call, m control.Mutation, dry 
 			return j, err
 		}
 	}
-	if err := s.refuseProtected(&m); err != nil {
+	if err := cmp.Or(s.refuseProtected(&m), s.refuseDelayQueueDeletion(&m)); err != nil {
 		return j, err
 	}
 	var notice string
@@ -110,12 +111,23 @@ func (s *resourceRoutes) resolveQueue(c *httpapi.Call, m *control.Mutation) (not
 			m.Queue = new(*m.Queue)
 			m.Queue.Replicas, notice = state.DefaultReplicas(m.Name, m.Queue)
 		}
+		keepPriorityLevels(state, m)
 		if m.Verb == control.Apply && m.Expected == nil && !isInProcess(c) && state.Version() > 0 {
 			q, _ := state.Queue(m.Name)
 			m.Expected = &q.Metadata.ResourceVersion
 		}
 	})
 	return notice, nil
+}
+
+// keepPriorityLevels lets a queue keep its priorityLevels if a spec omits them. A classic queue of AMQP has one level
+// without having asked for it, and more would change the order of its messages.
+func keepPriorityLevels(state *control.State, m *control.Mutation) {
+	if m.Queue != nil && m.Queue.PriorityLevels == 0 {
+		q, _ := state.Queue(m.Name)
+		m.Queue = new(*m.Queue)
+		m.Queue.PriorityLevels = q.Spec.PriorityLevels
+	}
 }
 
 // overruledValues names the values of a manifest that a policy replaces. An import has named those of a new queue.

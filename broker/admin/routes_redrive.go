@@ -34,7 +34,7 @@ func (s *queueRoutes) redrive(c *httpapi.Call) (res status.RedriveResponse, err 
 		return res, err
 	}
 	if r.To != 0 && !r.DryRun { // otherwise each message returns to the queue that its publisher has chosen
-		if err := s.admitTransfer(c, c.Name, c.Query["to"], r.AllowDrops); err != nil {
+		if err := s.admitTransfer(c, false, r.AllowDrops); err != nil {
 			return res, err
 		}
 	}

@@ -103,6 +103,7 @@ func judgeAndApply(m control.Mutation, fate harm.Fate, facts harm.Facts) []statu
 		m.Queue = new(*m.Queue)
 		m.Queue.Replicas, _ = state.DefaultReplicas(m.Name, m.Queue)
 	}
+	keepPriorityLevels(state, &m)
 	m = state.WithPolicies(m)
 	m.At = time.Now().UnixMilli()
 	harms := harm.Judge(harm.Change{Mutation: &m, Dependents: fate}, facts).Harms

@@ -25,14 +25,15 @@ func newApply() *cobra.Command {
 		Short: "create or update resources from files",
 		Long: "Creates or updates the resources in YAML or JSON files. For a directory, all .yaml, .yml and .json\n" +
 			"files are read. Applying the same file again changes nothing. Fields that a spec omits are reset to\n" +
-			"their defaults, but a queue keeps its replicas.\n\n" +
+			"their defaults, but a queue keeps its replicas and its priorityLevels.\n\n" +
 			"If any file is invalid, nothing is sent. Otherwise every resource is tried, and the worst result\n" +
 			"sets the exit status. Long lists are sent in parallel batches of one kind; results are printed in\n" +
 			"input order, but a resource follows the definitions and the routes that it needs.\n\n" +
 			"An exchange with spec.bindings gets exactly those bindings, after all other resources. Without that\n" +
 			"field, or with spec.keepOtherBindings, it keeps the ones that it has.\n\n" +
-			"The command asks before it deletes messages, lowers their replicas or durability, ends a route, or brings\n" +
-			"back a revoked secret. Without a terminal it changes nothing then, unless it has --yes.\n\n" +
+			"The command asks before it deletes messages, weakens their copies or their order, ends a route, brings\n" +
+			"back a revoked secret, or lets a policy limit a queue that the input lacks. Without a terminal it changes\n" +
+			"nothing then, unless it has --yes.\n\n" +
 			"The command returns once the changes are committed. Use --wait to wait until they take effect, and\n" +
 			"`describe` to see why one is pending.",
 		Example: "  weida apply -f orders.yaml\n  weida get queue orders -o yaml | weida apply -f -\n" +

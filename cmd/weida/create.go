@@ -43,9 +43,7 @@ func newCreate() *cobra.Command {
 			return err
 		}
 		options := o()
-		if len(f.files) > 0 { // a new queue or exchange harms nothing
-			options.review = &r
-		}
+		options.review = &r
 		return putAll(cmd, all, options, asJSON)
 	})
 }

@@ -213,7 +213,7 @@ func cutHistoryFlag(cmd *cobra.Command) *bool {
 }
 
 func allowDropsFlag(cmd *cobra.Command) *bool {
-	return cmd.Flags().Bool("allow-drops", false, "go on although the target's policy then drops messages")
+	return cmd.Flags().Bool("allow-drops", false, "go on although the target drops messages for lack of room")
 }
 
 func dryFlag(cmd *cobra.Command) *bool {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -39,7 +40,8 @@ func newMove() *cobra.Command {
 		Short: "move single messages or a group to another queue",
 		Long: "Moves some messages to another queue, once and in order. They keep their headers, group, priority,\n" +
 			"time to live and delay, and their attempts start again. TARGET needs as many replicas as QUEUE.\n\n" +
-			selectionHelp + " The command needs the permissions admin and consume on QUEUE, and\npublish on TARGET.",
+			selectionHelp + " The command needs the permissions admin and consume on QUEUE, and\n" +
+			"publish on TARGET. It asks only if TARGET can delete the messages, or is less durable.",
 		Example: "  weida move orders --offset 17 --to parked\n  weida move orders --group acme --to parked\n" +
 			"  weida move parked --all --to orders",
 	}
@@ -97,7 +99,7 @@ func selectionCommand(cmd *cobra.Command, to *string, allowDrops *bool) *cobra.C
 	cmd.Flags().BoolVar(&f.all, "all", false, "all messages that the queue has now")
 	cmd.Flags().BoolVar(&f.skipHeld, "skip-held", false, "leave out the messages that consumers hold")
 	dry := cmd.Flags().Bool("dry-run", false, "count the messages, and change nothing")
-	yes := cmd.Flags().Bool("yes", false, "do not ask for confirmation")
+	yes := yesFlag(cmd)
 	return runWithOutput(cmd, func(args []string, asJSON bool) error {
 		if cmd.Name() == "move" && (*to == "" || *to == args[0]) {
 			return errors.New("--to must name another queue; nothing was changed")
@@ -107,15 +109,15 @@ func selectionCommand(cmd *cobra.Command, to *string, allowDrops *bool) *cobra.C
 			return err
 		}
 		x, err := f.selection(a, args[0])
-		take := func(dry bool) (*status.SelectionResponse, error) {
+		take := func(ctx context.Context, dry bool) (*status.SelectionResponse, error) {
 			x.SkipHeld, x.AllowDrops = f.skipHeld, *allowDrops
-			return maintenance.TakeSelection(cmd.Context(), a, args[0], *to, x, dry, func() {
+			return maintenance.TakeSelection(ctx, a, args[0], *to, x, dry, func() {
 				fmt.Fprintln(os.Stderr, "lost contact with a node; trying again; some messages may be counted as gone")
 			})
 		}
 		var r *status.SelectionResponse
 		if err == nil {
-			r, err = take(true)
+			r, err = take(cmd.Context(), true)
 			printNotes(r.Notes)
 		}
 		if err != nil || *dry || r.Count == 0 {
@@ -124,22 +126,21 @@ func selectionCommand(cmd *cobra.Command, to *string, allowDrops *bool) *cobra.C
 			}
 			return printResult(r, err, asJSON, printSelection)
 		}
-		if err := terminal.Confirm(*yes, selectionQuestion(r)); err != nil {
-			return err
+		if *to == "" {
+			question := fmt.Sprintf("Delete %s from %q permanently?", wording.Amount(r.Count, "message"), r.Queue)
+			if err := terminal.Confirm(*yes, question); err != nil {
+				return err
+			}
 		}
-		cmd.SetContext(adminclient.WithConsent(cmd.Context())) // the notes have named what the target can drop
-		if r, err = take(false); err == nil || r.Count > 0 {
+		err = withConsent(cmd.Context(), *yes, "Move them all the same?", func(ctx context.Context) (err error) {
+			r, err = take(ctx, false)
+			return err
+		})
+		if err == nil || r.Count > 0 {
 			err = errors.Join(err, printResult(r, nil, asJSON, printSelection))
 		}
 		return err
 	})
-}
-
-func selectionQuestion(r *status.SelectionResponse) string {
-	if r.To == "" {
-		return fmt.Sprintf("Delete %s from %q permanently?", wording.Amount(r.Count, "message"), r.Queue)
-	}
-	return fmt.Sprintf("Move %s from %q to %q?", wording.Amount(r.Count, "message"), r.Queue, r.To)
 }
 
 func printSelection(r *status.SelectionResponse) error {

@@ -7929,6 +7929,8 @@ components:
           type: string
         text:
           type: string
+        of:
+          type: string
       required:
       - kind
       - text

@@ -33,12 +33,34 @@ func HasConsent(ctx context.Context, harms ...status.Harm) bool {
 	return given && (len(shown) == 0 || !slices.ContainsFunc(harms, isNew))
 }
 
+type inputKey struct{}
+
+// WithInput returns a context for the requests of one input of manifests. Its user has named their queues and
+// exchanges, so a policy may reach those without consent.
+func WithInput(ctx context.Context, all []*Manifest) context.Context {
+	named := make(map[string]bool)
+	for _, m := range all {
+		named[Word(m.Kind)+"/"+m.Name] = true
+	}
+	return context.WithValue(ctx, inputKey{}, named)
+}
+
+// unnamed leaves out the harms that the input of a context has named.
+func unnamed(ctx context.Context, harms []status.Harm) []status.Harm {
+	named, _ := ctx.Value(inputKey{}).(map[string]bool)
+	return lists.Filter(harms, func(h status.Harm) bool { return !named[h.Of] })
+}
+
 // Do sends a request that no typed call covers. If the node refuses it, Do returns both the response and an *Error.
 //
 // Do states the consent of ctx only if the node asks for it, because a node of 0.7.0 refuses the parameter.
 func (c *Client) Do(ctx context.Context, r Request) (Response, error) {
 	response, err := c.deliver(ctx, r)
-	if !HasCode(err, wire.NeedsConsent) || !HasConsent(ctx, HarmsOf(err)...) {
+	if !HasCode(err, wire.NeedsConsent) {
+		return response, err
+	}
+	harms := unnamed(ctx, HarmsOf(err))
+	if allNamed := len(harms) == 0 && len(HarmsOf(err)) > 0; !allNamed && !HasConsent(ctx, harms...) {
 		return response, err
 	}
 	query := url.Values{"yes": {"1"}}
@@ -93,6 +115,9 @@ func (c *Client) reviewAll(ctx context.Context, all []*Manifest, query url.Value
 	if len(reviews.Items) != len(all) {
 		return nil, fmt.Errorf("the node has reviewed %d of %d manifests", len(reviews.Items), len(all))
 	}
+	for i, r := range reviews.Items {
+		reviews.Items[i].Harms = unnamed(ctx, r.Harms)
+	}
 	return reviews.Items, nil
 }
 
@@ -113,7 +138,7 @@ func (c *Client) review(ctx context.Context, r Request) ([]status.Harm, error) {
 	if err != nil {
 		return nil, err
 	}
-	return review.Harms, nil
+	return unnamed(ctx, review.Harms), nil
 }
 
 // reviewByDryRun asks a node of 0.7.0, which tells no harm from a warning.

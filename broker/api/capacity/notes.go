@@ -48,26 +48,29 @@ func (t Target) Notes() []string {
 	return notes
 }
 
-// Deletions returns those of Notes after which a dropped message is in no queue.
+// Deletions returns those of Notes after which a dropped message is in no queue. It leaves out those that
+// AllowDrops allows.
 func (t Target) Deletions() []string { return t.drops(false) }
 
 // drops returns the ways in which the queue drops messages. kept includes those that leave them in another place.
 func (t Target) drops(kept bool) (notes []string) {
 	s, p := &t.Queue.Spec, &t.Queue.Spec.Delivery
 	fate, dead := FateOfDead(p), kept || !p.KeepsDeadLetters()
+	unallowed := kept || !t.AllowDrops
 	add := func(applies bool, text string) {
 		if applies {
 			notes = append(notes, "the target "+text)
 		}
 	}
-	add(dead && (p.TTL != 0 || p.TTLZero),
+	add(dead && (p.TTL != 0 || (p.TTLZero && unallowed)),
 		fmt.Sprintf("has a ttl: messages that wait there for %v %s", time.Duration(p.TTL), fate))
-	add(dead && p.HasMaxLength() && !t.refusesAtLength(), "has a maximum length: messages beyond it "+fate)
-	add(t.AllowDrops && p.KeepsDeadLetters() && (p.TTLZero || (p.HasMaxLength() && !t.refusesAtLength())),
+	add(dead && unallowed && p.HasMaxLength() && !t.refusesAtLength(),
+		"has a maximum length: messages beyond it "+fate)
+	add(kept && t.AllowDrops && p.KeepsDeadLetters() && (p.TTLZero || (p.HasMaxLength() && !t.refusesAtLength())),
 		"passes its dead letters on unchecked: a queue that gets them drops its own oldest messages at its maximum length")
 	add(p.MaxAttempts != 0 && !p.KeepsDeadLetters(),
 		fmt.Sprintf("has maxAttempts: messages that fail attempt %d %s", p.MaxAttempts, fate))
-	add(s.History.Bytes != 0 && (kept || s.Stream),
+	add(s.History.Bytes != 0 && unallowed && (kept || s.Stream),
 		"has history.bytes: beyond that size, new messages cut the oldest from its history")
 	add(s.History.Age != 0 && s.Stream,
 		fmt.Sprintf("has history.age: messages are deleted after %v", time.Duration(s.History.Age)))

@@ -74,7 +74,9 @@ func (r *removal) endQueue(q *control.Queue, live *status.Live) {
 	}
 	r.strand(senders)
 	r.stopConnectors(func(k *control.ConnectorSpec) bool { return k.Queue == name })
-	r.removeBindings(slices.Collect(r.routes.To(q.Metadata.UID, "", "")))
+	hasSenders := func(exchange string) bool { return len(r.sendersTo(exchange)) > 0 }
+	othersRely := slices.ContainsFunc(r.routes.Upstream(q.Metadata.UID), hasSenders)
+	r.removeBindings(slices.Collect(r.routes.To(q.Metadata.UID, "", "")), othersRely)
 }
 
 // deleteDelayed judges the loss of the messages that wait in an exchange which a user deletes.
@@ -94,7 +96,8 @@ func (j *judge) deleteDelayed(exchange string) {
 func (r *removal) deleteExchange(e *control.Exchange) {
 	name, uid := e.Metadata.Name, e.Metadata.UID
 	r.deleted[uid] = true
-	r.removeBindings(slices.AppendSeq(slices.Collect(r.routes.From(uid, routing.End{}, "")), r.routes.To(uid, "", "")))
+	bindings := slices.AppendSeq(slices.Collect(r.routes.From(uid, routing.End{}, "")), r.routes.To(uid, "", ""))
+	r.removeBindings(bindings, true)
 	r.strand(r.sendersTo(name))
 	r.stopConnectors(func(k *control.ConnectorSpec) bool { return k.Exchange == name })
 }
@@ -120,8 +123,9 @@ func (r *removal) take(b routing.Binding) bool {
 	return true
 }
 
-// removeBindings names the bindings of a deleted resource, and counts those that the user may not see.
-func (r *removal) removeBindings(list []routing.Binding) {
+// removeBindings names the bindings of a deleted resource, and counts those that the user may not see. Their end
+// is a harm if others rely on them: for their own messages, or as the way of their dead or unroutable ones.
+func (r *removal) removeBindings(list []routing.Binding, othersRely bool) {
 	var named []string
 	var count, hidden int
 	sources := make(map[string]bool)
@@ -154,7 +158,11 @@ func (r *removal) removeBindings(list []routing.Binding) {
 	if count == 1 {
 		noun = "binding"
 	}
-	r.harm(status.HarmRoute, "this removes %d %s: %s", count, noun, strings.Join(named, "; "))
+	if text := fmt.Sprintf("this removes %d %s: %s", count, noun, strings.Join(named, "; ")); othersRely {
+		r.harm(status.HarmRoute, "%s", text)
+	} else {
+		r.warn("%s", text)
+	}
 	for _, source := range slices.Sorted(maps.Keys(sources)) {
 		r.afterUnbind(source)
 	}

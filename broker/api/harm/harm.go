@@ -112,27 +112,6 @@ func (j *judge) mutation(m *control.Mutation, dependents Fate) {
 	}
 }
 
-// definition judges a policy or a virtual host by what it does to each queue and exchange.
-func (j *judge) definition(m *control.Mutation) {
-	if m.Verb != control.Delete && m.Definition == nil {
-		return
-	}
-	about := func(subject string, judgeIt func(*judge)) {
-		one := &judge{Facts: j.Facts}
-		judgeIt(one)
-		for _, h := range one.Harms {
-			j.harm(h.Kind, "%s: %s", subject, h.Text)
-		}
-	}
-	queues, exchanges := j.State.PolicyEffects(m)
-	for _, e := range queues {
-		about("queue/"+e.Before.Metadata.Name, func(one *judge) { one.queue(&e.Before, e.After) })
-	}
-	for _, e := range exchanges {
-		about("exchange/"+e.Before.Metadata.Name, func(one *judge) { one.exchange(&e.Before, &e.After) })
-	}
-}
-
 func (j *judge) exchange(before *control.Exchange, after *control.ExchangeSpec) {
 	switch was := before.Spec.AlternateExchange; {
 	case was == "" || was == after.AlternateExchange:

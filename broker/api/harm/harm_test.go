@@ -76,11 +76,50 @@ func TestPolicyIsJudgedByItsEffects(t *testing.T) {
 	c.apply(control.KindQueue, "q", `{}`)
 	c.apply(control.KindQueue, "other", `{}`)
 	c.apply(control.KindExchange, "q", `{}`)
-	wantHarms(t, c.judge(c.mutation(control.KindDefinition, "p", policy(`"max-length":5`))), "queue/q: a maxLength of 5")
-	wantHarms(t, c.judge(c.mutation(control.KindDefinition, "p", policy(`"message-ttl":5`))))
+	wantHarms(t, c.judge(c.mutation(control.KindDefinition, "p", policy(`"max-length":5`))), "queue/q: a maxLength of 5",
+		"queue/q: its later messages get the maxLength 5")
 	c.apply(control.KindDefinition, "p", policy(`"dead-letter-exchange":"x","alternate-exchange":"x"`))
 	wantHarms(t, Judge(Change{Mutation: &control.Mutation{Verb: control.Delete, Kind: control.KindDefinition, Name: "p"}},
 		c.facts()), "queue/q: the end of its dead-letter route", "exchange/q: without alternateExchange")
+}
+
+func TestPolicyNamesTheEmptyQueuesThatItLimits(t *testing.T) {
+	policy := func(definition string) string {
+		value := strconv.Quote(`{"pattern":".*","definition":{` + definition + `}}`)
+		return `{"type":"policy","virtualHost":"/","name":"p","value":` + value + `}`
+	}
+	for _, x := range [][3]string{ // the definitions before and after, and the harm
+		{`"ha-mode":"all"`, `"message-ttl":5`, "the ttl 5ms"},
+		{`"ha-mode":"all"`, `"max-length-bytes":5,"overflow":"reject-publish"`, "the maxLengthBytes 5"},
+		{`"ha-mode":"all"`, `"expires":1000`, "the lifetime.expires 1s"},
+		{`"max-length":5`, `"max-length":5,"overflow":"reject-publish"`, "a refusal"},
+		{`"delivery-limit":5`, `"delivery-limit":1`, "the maxAttempts 2"},
+		{`"dead-letter-exchange":"x"`, `"dead-letter-exchange":"y"`, `the dead-letter route "y"`},
+		{`"message-ttl":5`, `"message-ttl":6`},
+		{`"message-ttl":5`, `"dead-letter-exchange":"x"`},
+	} {
+		c := newTestCluster(t)
+		c.live = new(status.Live)
+		c.apply(control.KindQueue, "q", `{}`)
+		c.apply(control.KindDefinition, "p", policy(x[0]))
+		if v := c.judge(c.mutation(control.KindDefinition, "p", policy(x[1]))); x[2] == "" {
+			wantHarms(t, v)
+		} else {
+			wantHarms(t, v, "queue/q: its later messages get "+x[2])
+		}
+	}
+}
+
+func TestQueueTakesItsBindingsUnlessOthersRelyOnThem(t *testing.T) {
+	c := newTestCluster(t)
+	c.live = new(status.Live)
+	c.apply(control.KindQueue, "q", `{}`)
+	c.apply(control.KindExchange, "x", `{}`)
+	c.bind("x", "", control.Binding{Queue: "q"})
+	wantHarms(t, c.judge(c.mutation(control.KindQueue, "q", "")))
+	wantHarms(t, c.judge(c.mutation(control.KindExchange, "x", "")), "exchange/x -> queue/q")
+	c.apply(control.KindQueue, "source", delivery(`"deadLetterExchange":"x"`))
+	wantHarms(t, c.judge(c.mutation(control.KindQueue, "q", "")), "exchange/x -> queue/q")
 }
 
 func TestDeletionFollowsRoutes(t *testing.T) {
@@ -96,7 +135,7 @@ func TestDeletionFollowsRoutes(t *testing.T) {
 	c.bind("auto", "", control.Binding{Queue: "q"})
 	c.bind("front", "", control.Binding{Exchange: "auto"})
 	wantHarms(t, c.judge(c.mutation(control.KindQueue, "q", "")), "queue/source loses its dead-letter queue",
-		"1 queue or exchange that you may not see", "exchange/auto -> queue/q", "exchange/front -> exchange/auto")
+		"1 queue or exchange that you may not see", "exchange/front -> exchange/auto")
 
 	unbind := func(exchange string, b control.Binding) Verdict {
 		return Judge(Change{Unbind: &control.Bind{Exchange: exchange, Bindings: []control.Binding{b}}}, c.facts())
@@ -116,7 +155,7 @@ func TestFirstLifetimeIsJudgedAsADeletion(t *testing.T) {
 	c.bind("x", "", control.Binding{Queue: "q"})
 	for _, spec := range []string{expires, autoDelete} {
 		wantHarms(t, c.judge(c.mutation(control.KindQueue, "q", spec)),
-			"once it is unused, it is deleted: queue/source loses its dead-letter queue", "exchange/x -> queue/q")
+			"once it is unused, it is deleted: queue/source loses its dead-letter queue")
 	}
 	c.apply(control.KindQueue, "q", expires)
 	wantHarms(t, c.judge(c.mutation(control.KindQueue, "q", `{"lifetime":{"autoDelete":true,"expires":"1m"}}`)))

@@ -13,12 +13,15 @@ type Transfer struct {
 	Target *control.Queue
 	// Source is the durability that the messages have so far.
 	Source control.Durability
-	// Replicas is the number of their copies so far, or 0 if they stay in their source too.
+	// Replicas is the number of their copies so far. It is 0 if they stay in their source too, or if a weaker target
+	// refuses them anyway.
 	Replicas int
+	// AllowDrops says that the user lets the target drop messages for lack of room.
+	AllowDrops bool
 }
 
 func (j *judge) transfer(t *Transfer) {
-	for _, text := range (capacity.Target{Queue: t.Target}).Deletions() {
+	for _, text := range (capacity.Target{Queue: t.Target, AllowDrops: t.AllowDrops}).Deletions() {
 		j.harm(status.HarmMessages, "%s", text)
 	}
 	if t.Source != control.Written && t.Target.Spec.Durability == control.Written {

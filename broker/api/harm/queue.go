@@ -65,16 +65,15 @@ func (c queueChange) order() {
 	const remedy = "; to keep their order, stop the publishers until the queue is empty"
 	waits := func() bool { return c.live() == nil || c.live().Present() > c.live().Dead }
 	was, now := &c.before.Delivery, &c.after.Delivery
-	switch {
-	case (was.GroupConcurrency == 0) == (now.GroupConcurrency == 0) || !waits():
-	case now.GroupConcurrency != 0:
+	if was.GroupConcurrency == 0 && now.GroupConcurrency != 0 && waits() {
 		c.harm(status.HarmOrder, "the messages that it holds now belong to no group, so new messages can overtake "+
 			"them"+remedy)
-	case c.live() == nil || c.live().MessageGroups > 0:
-		c.harm(status.HarmOrder, "without groupConcurrency, new messages can overtake those that wait in their groups"+remedy)
 	}
-	if was.SingleActiveConsumer && !now.SingleActiveConsumer && waits() {
-		c.harm(status.HarmOrder, "without singleActiveConsumer, several consumers get its messages at once"+remedy)
+	if was.GroupConcurrency != 0 && now.GroupConcurrency == 0 {
+		c.harm(status.HarmOrder, "without groupConcurrency, consumers get the messages of one group at once, and in any order")
+	}
+	if was.SingleActiveConsumer && !now.SingleActiveConsumer {
+		c.harm(status.HarmOrder, "without singleActiveConsumer, several consumers get its messages at once")
 	}
 	if bound(c.after.PriorityLevels, false) > bound(c.before.PriorityLevels, false) && waits() {
 		c.harm(status.HarmOrder, "with more priorityLevels, new messages can overtake those of the same priority"+remedy)
@@ -83,11 +82,7 @@ func (c queueChange) order() {
 
 func (c queueChange) repeats() {
 	was, now := c.before.Deduplication.WithDefaults(), c.after.Deduplication.WithDefaults()
-	shorter, fewer := now.Window < was.Window, now.Keys < was.Keys
-	if !shorter && !fewer {
-		return
-	}
-	if live := c.live(); live == nil || (shorter && live.Keys > 0) || live.Keys > now.Keys {
+	if now.Window < was.Window || now.Keys < was.Keys {
 		c.harm(status.HarmOrder, "it forgets idempotency keys sooner, so a repeated publish can be stored again")
 	}
 }

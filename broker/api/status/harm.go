@@ -10,6 +10,8 @@ import (
 type Harm struct {
 	Kind HarmKind `json:"kind"`
 	Text string   `json:"text"` // a sentence about the resource, without its name
+	// Of names the queue or the exchange of a HarmPolicy, as in queue/orders. An input that has it needs no consent.
+	Of string `json:"of,omitempty"`
 }
 
 // HarmKind says what a Harm costs.
@@ -23,6 +25,7 @@ const (
 	HarmOrder    HarmKind = "order"    // messages can be overtaken or repeated
 	HarmRoute    HarmKind = "route"    // messages no longer reach a queue
 	HarmSecret   HarmKind = "secret"   // a revoked login works again
+	HarmPolicy   HarmKind = "policy"   // a policy limits or reroutes the later messages of a queue or an exchange
 )
 
 // Review is the answer to a change with review=1.

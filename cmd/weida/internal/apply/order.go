@@ -8,6 +8,7 @@ import (
 
 	"weida/broker/api/adminclient"
 	"weida/broker/api/specset"
+	"weida/broker/api/status"
 	"weida/broker/control"
 	"weida/broker/rabbit/definitions"
 	"weida/internal/lists"
@@ -91,7 +92,8 @@ func harmfulPoliciesLast(ctx context.Context, a *adminclient.Client, early, late
 	return bestEarly, bestLate
 }
 
-// countHarms judges each definition, queue and exchange after those before it.
+// countHarms judges each definition, queue and exchange after those before it. It leaves out the limits on later
+// messages, which no order avoids.
 func countHarms(ctx context.Context, a *adminclient.Client, all []*adminclient.Manifest) (
 	map[*adminclient.Manifest]int, error,
 ) {
@@ -102,7 +104,7 @@ func countHarms(ctx context.Context, a *adminclient.Client, all []*adminclient.M
 	}), adminclient.ChangeOptions{})
 	harms := make(map[*adminclient.Manifest]int)
 	for i, r := range reviews {
-		harms[all[i]] = len(r.Harms)
+		harms[all[i]] = lists.Count(r.Harms, func(h status.Harm) bool { return h.Kind != status.HarmPolicy })
 	}
 	return harms, err
 }

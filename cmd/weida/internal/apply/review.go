@@ -47,6 +47,7 @@ func review(ctx context.Context, b *binder, all []*adminclient.Manifest, o admin
 	found []Finding, _ error,
 ) {
 	o.DryRun = false
+	ctx = adminclient.WithInput(ctx, all)
 	all = WithoutRepeats(all, b.keeps)
 	together, err := b.reviewTogether(ctx, all, o)
 	if IsUnanswered(err) {

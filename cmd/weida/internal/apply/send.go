@@ -43,6 +43,7 @@ func KeepingBindings(ctx context.Context, a *adminclient.Client, all []*admincli
 func send(ctx context.Context, b *binder, all []*adminclient.Manifest, verb control.Verb,
 	o adminclient.ChangeOptions, report func(*adminclient.Manifest, *adminclient.Resource, error) bool,
 ) (applied []*adminclient.Resource) {
+	ctx = adminclient.WithInput(ctx, all)
 	s := &sending{binder: b, verb: verb, options: o, report: report, open: make(map[*adminclient.Manifest]*rebinding)}
 	if verb == control.Apply {
 		all = WithoutRepeats(all, b.keeps)

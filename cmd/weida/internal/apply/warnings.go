@@ -12,6 +12,7 @@ import (
 	"weida/broker/api/adminclient"
 	"weida/broker/api/wording"
 	"weida/broker/control"
+	"weida/broker/rabbit/rabbitspec"
 	"weida/broker/wire"
 	"weida/broker/wire/routing"
 	"weida/internal/lists"
@@ -204,31 +205,38 @@ func keyWarning(typ control.ExchangeType, key string) string {
 	return ""
 }
 
-// PolicyWarnings returns what is allowed in the policies of applied queues, and probably not meant.
+// PolicyWarnings returns what is allowed in the delivery policies of applied queues, defaults and policies, and
+// probably not meant.
 func PolicyWarnings(ctx context.Context, a *adminclient.Client, applied []*adminclient.Resource) (all []string) {
 	specs := make(map[string]*control.QueueSpec) // by name; nil if there is no such queue
-	noQueue := func(it *adminclient.Resource) bool { return it.Kind != control.KindQueue }
-	applied = slices.DeleteFunc(slices.Clone(applied), noQueue)
 	for _, it := range applied {
-		specs[it.Metadata.Name] = &adminclient.As[control.Queue](it).Spec
+		if it.Kind == control.KindQueue {
+			specs[it.Metadata.Name] = &adminclient.As[control.Queue](it).Spec
+		}
 	}
 	for _, it := range applied {
-		spec := specs[it.Metadata.Name]
+		spec := queueSpecOf(it)
 		warning := func(format string, args ...any) {
-			all = append(all, "queue/"+it.Metadata.Name+": "+fmt.Sprintf(format, args...))
-		}
-		if _, byKey := spec.Delivery.DefaultExchangePrefix(); byKey {
-			continue
-		}
-		if name := spec.Delivery.DeadLetterExchange; name != "" {
-			if _, err := a.Get(ctx, control.KindExchange, name); adminclient.HasCode(err, wire.NoSuchResource) {
-				warning("its dead-letter exchange %q does not exist; dead messages wait until it routes them", name)
-			}
-			continue
+			all = append(all, about(it, []string{fmt.Sprintf(format, args...)})...)
 		}
 		name := spec.Delivery.DeadLetterQueue
+		if exchange := spec.Delivery.DeadLetterExchange; exchange != "" {
+			prefix, byKey := spec.Delivery.DefaultExchangePrefix()
+			key, _ := spec.Delivery.DeadLetterKey()
+			if byKey && key == "" { // each message names its own queue
+				continue
+			}
+			if _, err := a.Get(ctx, control.KindExchange, exchange); !adminclient.HasCode(err, wire.NoSuchResource) {
+				continue
+			}
+			if !byKey {
+				warning("its dead-letter exchange %q does not exist; dead messages wait until it routes them", exchange)
+				continue
+			}
+			name = prefix + key
+		}
 		if name == "" {
-			if n := spec.Delivery.MaxAttempts; n != 0 && it.Changed {
+			if n := spec.Delivery.MaxAttempts; n != 0 && it.Changed && it.Kind == control.KindQueue {
 				warning("a message is removed for good after attempt %d; name a dead-letter queue to keep it", n)
 			}
 			continue
@@ -255,4 +263,20 @@ func PolicyWarnings(ctx context.Context, a *adminclient.Client, applied []*admin
 		}
 	}
 	return all
+}
+
+// queueSpecOf returns the spec of a queue, the values of defaults, or the dead-letter route of a policy.
+func queueSpecOf(it *adminclient.Resource) (spec control.QueueSpec) {
+	switch policy := policyOf(it.Kind, it.Spec); {
+	case it.Kind == control.KindQueue:
+		spec = adminclient.As[control.Queue](it).Spec
+	case it.Kind == control.KindQueueDefaults:
+		spec = adminclient.As[control.QueueDefaults](it).Spec.Queue.Spec()
+	case policy != nil && policy.Value.Definition["dead-letter-exchange"] != nil:
+		keys := policy.Value.Definition
+		prefix, _ := rabbitspec.PrefixOf(adminclient.As[control.Definition](it).Spec.VirtualHost) // the node has taken it
+		spec.Delivery.DeadLetterExchange = prefix + cmp.Or(keys.Text("dead-letter-exchange"), control.DefaultExchange)
+		spec.Delivery.DeadLetterRoutingKey = keys.Text("dead-letter-routing-key")
+	}
+	return spec
 }

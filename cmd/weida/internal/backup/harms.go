@@ -48,6 +48,7 @@ func (r *restoreRun) remember(ctx context.Context, list []archive.Revocation) er
 func (p *restorePlanner) review(ctx context.Context, steps []*restoreStep) (kept []*restoreStep, _ error) {
 	isSecret := func(h status.Harm) bool { return h.Kind == status.HarmSecret }
 	reviewed := []control.Kind{control.KindClient, control.KindIssuer, control.KindDefinition}
+	ctx = withInput(ctx, steps)
 	together := p.reviewDefinitions(ctx, steps)
 	for _, s := range steps {
 		harms, isJudged := together[s]
@@ -70,6 +71,11 @@ func (p *restorePlanner) review(ctx context.Context, steps []*restoreStep) (kept
 		kept = append(kept, s)
 	}
 	return kept, nil
+}
+
+// withInput lets the restored policies reach the queues and exchanges of the backup.
+func withInput(ctx context.Context, steps []*restoreStep) context.Context {
+	return adminclient.WithInput(ctx, lists.Map(steps, func(s *restoreStep) *adminclient.Manifest { return s.manifest }))
 }
 
 // reviewDefinitions sorts the new definitions among the steps, and judges each after those before it. It returns

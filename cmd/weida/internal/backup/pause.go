@@ -20,7 +20,7 @@ func pauseOf(it *adminclient.Resource) *archive.Pause {
 
 // planPause decides whether a step pauses its queue. A repeat of a restore that is complete does not.
 func (p *restorePlanner) planPause(s *restoreStep) {
-	if s.queue == nil || s.queue.Pause == nil || (s.existing != nil && s.left() == 0) {
+	if s.queue == nil || s.queue.Pause == nil || s.delays() || (s.existing != nil && s.left() == 0) {
 		return
 	}
 	s.pauses = true

@@ -34,8 +34,8 @@ type replayRun struct {
 // admitTarget prints how the target can drop messages, and asks if it can delete them. The history keeps the originals,
 // so a weaker durability is no harm.
 func (r *replayRun) admitTarget() error {
-	v := harm.Judge(harm.Change{Transfer: &harm.Transfer{Target: r.target.Queue, Source: control.Written}}, harm.Facts{})
-	if len(v.Harms) == 0 || r.o.Yes || r.o.AllowDrops || r.o.DryRun {
+	transfer := &harm.Transfer{Target: r.target.Queue, Source: control.Written, AllowDrops: r.o.AllowDrops}
+	if v := harm.Judge(harm.Change{Transfer: transfer}, harm.Facts{}); len(v.Harms) == 0 || r.o.Yes || r.o.DryRun {
 		r.warn(r.target.Notes())
 		return nil
 	}

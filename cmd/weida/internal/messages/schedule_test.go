@@ -33,9 +33,10 @@ func TestMoveAndReplayKeepTheTimesOfDelayedExchanges(t *testing.T) {
 		for _, name := range targets {
 			r.fill(name, `"delivery":{"ttl":"5s"}`, 0)
 		}
-		r.replayAll(ReplayOptions{Queue: "jobs", To: "replayed", AllowDrops: true})
+		r.replayAll(ReplayOptions{Queue: "jobs", To: "replayed", AllowDrops: true, Yes: true})
 		both := status.Selection{Offsets: []uint64{0, 1}, AllowDrops: true}
-		_, err := maintenance.TakeSelection(r.Ctx, r.Admin(0), "jobs", "moved", both, false, func() {})
+		ctx := adminclient.WithConsent(r.Ctx) // the target has a ttl
+		_, err := maintenance.TakeSelection(ctx, r.Admin(0), "jobs", "moved", both, false, func() {})
 		r.Check(err)
 		for _, step := range []struct {
 			after          time.Duration
