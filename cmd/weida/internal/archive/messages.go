@@ -108,3 +108,18 @@ func (b *body) Seek(offset int64, whence int) (int64, error) {
 	}
 	return b.read, nil
 }
+
+// LeaveOut removes some messages from the backlog that a restore loads.
+func (q *Queue) LeaveOut(unwanted func(*Message) bool) error {
+	var kept Ranges
+	for m, err := range q.backlog {
+		if err != nil {
+			return err
+		}
+		if !unwanted(&m) {
+			kept.Add(Range{First: m.Offset, End: m.Offset + 1})
+		}
+	}
+	q.kept = kept
+	return q.recount()
+}

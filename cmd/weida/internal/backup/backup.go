@@ -50,6 +50,9 @@ type backupRun struct {
 	empty     emptyRun
 	listed    time.Time // when it began to list the resources
 	awaited   string    // the queue that the backup was waiting for when it failed
+
+	wholeExchanges []archive.Resource // with --skip-queue: all exchanges, with their bindings to the skipped queues
+	skipped        *skippedRoutes     // of those
 }
 
 // Take writes a backup file. The file appears only when it is complete and flushed.
@@ -146,6 +149,7 @@ func (b *backupRun) run(ctx context.Context) (_ *Report, err error) {
 // queues copies the queues, so that a dead letter that moves meanwhile is in at least one copy, or it fails.
 func (b *backupRun) queues(ctx context.Context, queues []*adminclient.Resource, report *Report) error {
 	b.names = make(map[uint64]string)
+	b.skipped = newSkippedRoutes(b.Selection.Skip, b.wholeExchanges)
 	for _, it := range queues {
 		b.graph.addQueue(it.Metadata.Name, it.Spec)
 		b.names[it.Metadata.UID] = it.Metadata.Name
@@ -338,6 +342,9 @@ func (b *backupRun) queue(ctx context.Context, it *adminclient.Resource, empty b
 		line.Notes = append(line.Notes, "it is being deleted; a restore creates it as an ordinary queue")
 	}
 	c := &queueCopy{backupRun: b, name: it.Metadata.Name, uid: it.Metadata.UID, retry: retrier{timeout: b.Timeout}}
+	if b.takesDelays(it) {
+		c.delayedBy = delayedExchange(it.Spec).name
+	}
 	var kept archive.Ranges
 	history, err := c.history(ctx, it)
 	if err == nil && !specOf[control.QueueSpec](it.Spec).Stream {
@@ -375,6 +382,9 @@ type queueCopy struct {
 	dead  bool   // a dead message was copied
 	retry retrier
 	dues  schedule.Resolver
+
+	delayedBy string   // the exchange, if this is the queue of a delayed one
+	leftOut   []uint64 // the rising offsets of its messages that are only for skipped queues
 }
 
 // run copies the messages that the queue holds now. It returns those of them that the queue still holds afterwards,
@@ -394,8 +404,15 @@ func (c *queueCopy) run(ctx context.Context) (kept archive.Ranges, err error) {
 	}
 	after, err := c.inventory(ctx)
 	for _, some := range after.Offsets {
-		if some.First < end {
-			kept.Add(archive.Range{First: some.First, End: min(some.First+some.Count, end)})
+		first, beyond := some.First, min(some.First+some.Count, end)
+		for ; len(c.leftOut) > 0 && c.leftOut[0] < beyond; c.leftOut = c.leftOut[1:] {
+			if first < c.leftOut[0] {
+				kept.Add(archive.Range{First: first, End: c.leftOut[0]})
+			}
+			first = max(first, c.leftOut[0]+1)
+		}
+		if first < beyond {
+			kept.Add(archive.Range{First: first, End: beyond})
 		}
 	}
 	return kept, err
@@ -436,6 +453,9 @@ func (c *queueCopy) message(m client.Exported, body io.Reader) error {
 	if err := c.writer.Message(m.Offset, m.Length, propertiesOf(&m), c.bar.Count(body)); err != nil {
 		c.bar.Bytes.Store(before)
 		return err
+	}
+	if c.delayedBy != "" && c.skipped.leavesOut(c.delayedBy, m.Headers) {
+		c.leftOut = append(c.leftOut, m.Offset)
 	}
 	c.from, c.dead = m.Offset+1, c.dead || m.Dead != ""
 	c.retry.progressed()

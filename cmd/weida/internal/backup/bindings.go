@@ -48,6 +48,11 @@ func (b *backupRun) exchange(ctx context.Context, it *adminclient.Resource, repo
 		r.Bindings = append(r.Bindings, archive.Binding(one.Binding))
 		b.graph.addBinding(r.Name, one.Binding)
 	}
+	if len(b.Selection.Skip) > 0 {
+		whole := r
+		whole.Bindings = slices.Clone(r.Bindings)
+		b.wholeExchanges = append(b.wholeExchanges, whole)
+	}
 	all := len(r.Bindings)
 	selected := b.Selection.narrow(&r)
 	b.exchanges[r.Name] = selected && len(r.Bindings) == all

@@ -28,8 +28,8 @@ func (b *backupRun) takesDelays(it *adminclient.Resource) bool {
 	return specOf[control.QueueSpec](it.Spec).Delays && !slices.Contains(b.Selection.Skip, it.Metadata.Name)
 }
 
-// withoutUnselectedDelays removes the queues of the delayed exchanges that the selection leaves out. It reports those
-// that may have messages for a selected queue.
+// withoutUnselectedDelays removes the queues of the delayed exchanges that --queue leaves out. It reports those that
+// may have messages for a selected queue.
 func (b *backupRun) withoutUnselectedDelays(queues []*adminclient.Resource, report *Report) []*adminclient.Resource {
 	selected := func(name string) bool {
 		return b.Selection.takes(archive.Resource{Kind: string(control.KindQueue), Name: name})
@@ -38,7 +38,7 @@ func (b *backupRun) withoutUnselectedDelays(queues []*adminclient.Resource, repo
 		if b.selectsQueue(it) {
 			return false
 		}
-		concerned := len(b.Selection.Only) == 0 || slices.ContainsFunc(b.graph.targets(delayedExchange(it.Spec)), selected)
+		concerned := slices.ContainsFunc(b.graph.targets(delayedExchange(it.Spec)), selected)
 		if concerned && (it.Live == nil || it.Live.Present() > 0) {
 			report.add(Line{Kind: it.Kind, Name: it.Metadata.Name, Result: "skipped", Notes: []string{
 				"its delayed messages are left out, because the file lacks a queue or a binding that they may reach; " +
@@ -49,15 +49,15 @@ func (b *backupRun) withoutUnselectedDelays(queues []*adminclient.Resource, repo
 	})
 }
 
-// selectsQueue reports whether the backup takes a queue. It takes that of a delayed exchange by name, or if the file
-// has every way of its messages. Otherwise a restore would repeat them for a queue that is left out, or drop them.
+// selectsQueue reports whether the backup takes a queue. With --queue, it takes that of a delayed exchange by name, or
+// if the file has every way of its messages.
 func (b *backupRun) selectsQueue(it *adminclient.Resource) bool {
-	if !b.takesDelays(it) || slices.Contains(b.Selection.Only, it.Metadata.Name) {
+	if !b.takesDelays(it) || b.Selection.takes(resourceOf(it)) {
 		return b.Selection.takes(resourceOf(it))
 	}
 	from := delayedExchange(it.Spec)
 	if _, exists := b.exchanges[from.name]; !exists {
-		return len(b.Selection.Only) == 0
+		return false
 	}
 	_, exchanges := b.graph.ways(from)
 	return !slices.ContainsFunc(exchanges, func(name string) bool {
@@ -79,36 +79,28 @@ func (g deadLetterGraph) addDelays(queue, exchange string) {
 	g[from] = append(g[from], queuePlace(queue))
 }
 
-// takesDelays reports whether a restore loads the queue of a delayed exchange. Its messages may reach any queue, so a
-// restore of some queues loads it only by name. The cluster creates an empty one.
-func (r *restoreRun) takesDelays(q *archive.Queue, others []archive.Resource) bool {
-	if q.Messages == 0 {
-		return false
-	}
-	if slices.Contains(r.Selection.Only, q.Name) ||
-		(r.Selection.takes(q.Resource) && !r.SkipExchanges && !r.skipsTarget(q, others)) {
-		return true
-	}
-	r.skipped = append(r.skipped, Line{Kind: control.KindQueue, Name: q.Name, Result: "skipped", Notes: []string{
-		"left out, and waiting in a delayed exchange: " + wording.Amount(q.Messages, "message") + "; --queue restores them",
-	}})
-	return false
-}
-
-// skipsTarget reports whether --skip-queue names a queue that the messages of a delayed exchange can reach.
-func (r *restoreRun) skipsTarget(q *archive.Queue, others []archive.Resource) bool {
-	g := make(deadLetterGraph)
-	for _, e := range others {
-		if control.Kind(e.Kind) != control.KindExchange {
-			continue
+// takesDelays reports whether a restore loads the queue of a delayed exchange, and removes the messages that are only
+// for skipped queues. With --queue it loads that queue only by name. The cluster creates an empty one.
+func (r *restoreRun) takesDelays(q *archive.Queue, routes *skippedRoutes) (bool, error) {
+	all, exchange := q.Messages, delayedExchange(q.Spec).name
+	takes := slices.Contains(r.Selection.Only, q.Name) || (r.Selection.takes(q.Resource) && !r.SkipExchanges)
+	left := all
+	if takes {
+		if err := q.LeaveOut(func(m *archive.Message) bool { return routes.leavesOut(exchange, m.Headers) }); err != nil {
+			return false, err
 		}
-		g.addAlternate(e.Name, specOf[control.ExchangeSpec](e.Spec).AlternateExchange)
-		for _, b := range e.Bindings {
-			g.addBinding(e.Name, control.Binding(b))
-		}
+		left -= q.Messages
 	}
-	targets := g.targets(delayedExchange(q.Spec))
-	return slices.ContainsFunc(targets, func(name string) bool { return slices.Contains(r.Selection.Skip, name) })
+	if left > 0 {
+		r.skipped = append(r.skipped, Line{Kind: control.KindQueue, Name: q.Name, Result: "skipped", Notes: []string{
+			"left out, and waiting in a delayed exchange: " + wording.Amount(left, "message") +
+				"; a restore of everything has them",
+		}})
+	}
+	if takes && left > 0 { // the others have other sequences than in a restore of all
+		r.filtered = append(r.filtered, q)
+	}
+	return left < all, nil
 }
 
 func (s *restoreStep) delays() bool { return s.queue != nil && routing.IsDelayQueue(s.manifest.Name) }

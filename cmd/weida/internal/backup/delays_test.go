@@ -125,8 +125,8 @@ func TestRestoreWithoutATargetLeavesTheDelayedMessagesInTheFile(t *testing.T) {
 	})
 }
 
-// A restore would give the delayed messages again to a queue that is left out, or drop those that have lost their way.
-func TestBackupTakesDelayedMessagesOnlyWithAllTheirWays(t *testing.T) {
+// After a backup of some queues, a restore would drop the delayed messages that have lost their way.
+func TestBackupOfSomeQueuesTakesDelayedMessagesOnlyWithAllTheirWays(t *testing.T) {
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		c := startTestCluster(t, 1)
@@ -153,7 +153,7 @@ func TestBackupTakesDelayedMessagesOnlyWithAllTheirWays(t *testing.T) {
 		}{
 			{Selection{}, "saved saved saved"},
 			{Selection{Skip: []string{"other"}}, "saved saved saved"},
-			{Selection{Skip: []string{"b"}}, "skipped skipped skipped"},
+			{Selection{Skip: []string{"b"}}, "saved saved saved"},
 			{Selection{Only: []string{"a"}}, "skipped skipped skipped"},
 			{Selection{Only: []string{"b"}}, "skipped skipped skipped"},
 			{Selection{Only: []string{"a", "b"}}, "skipped saved saved"},
@@ -230,4 +230,43 @@ func TestRestoreKeepsADelayedExchangeWithALongName(t *testing.T) {
 			t.Errorf("the queue has got %q", body)
 		}
 	})
+}
+
+// The alternate exchange would get the messages of the queue that is left out.
+func TestSkippedQueueTakesOnlyItsOwnDelayedMessages(t *testing.T) {
+	t.Parallel()
+	skip := Selection{Skip: []string{"skipped"}}
+	for name, selections := range map[string][2]Selection{"backup": {skip, {}}, "restore": {{}, skip}} {
+		virtual.Run(t, name, func(t *testing.T) {
+			c := startTestCluster(t, 1)
+			c.MakeQueue("kept", control.QueueSpec{})
+			c.MakeQueue("skipped", control.QueueSpec{})
+			c.MakeExchange("rest", control.ExchangeFanout, control.Binding{Queue: "demo"})
+			c.Change(control.Mutation{
+				Verb: control.Create, Kind: control.KindExchange, Name: "later",
+				Exchange: &control.ExchangeSpec{Delayed: true, AlternateExchange: "rest"},
+			})
+			for _, queue := range []string{"kept", "skipped"} {
+				c.Bind("later", control.Binding{Queue: queue, Key: queue}, control.Binding{Queue: queue, Key: "both"})
+			}
+			p, err := c.client.ExchangeProducer(c.Ctx, "later", client.ProducerOptions{})
+			succeed(t, err)
+			for _, key := range []string{"skipped", "kept", "skipped", "both", "other", "skipped"} {
+				c.Publish(p, client.Message{RoutingKey: key, Headers: wire.Headers{{Key: "x-delay", Value: "10000"}}})
+			}
+			contents, _, err := c.backUpSome(selections[0], func() {})
+			succeed(t, err)
+			r := &restoreRun{}
+			r.Selection = selections[1]
+			succeed(t, r.choose(contents))
+
+			c = startTestCluster(t, 1)
+			c.restoreAll(contents)
+			time.Sleep(15 * time.Second)
+			kept, rest, waiting := c.Live("kept").In, c.Live("demo").In, c.Live(routing.DelayQueue("later")).Present()
+			if kept != 2 || rest != 1 || waiting != 0 {
+				t.Errorf("the queues have got %d and %d messages, and %d wait", kept, rest, waiting)
+			}
+		})
+	}
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -154,6 +155,9 @@ func (c *historyCopy) record(m *client.Record) error {
 func (r *restoreRun) producerOf(s *restoreStep) string {
 	if s.queue.History != nil {
 		return r.producer + "-history"
+	}
+	if slices.Contains(r.filtered, s.queue) {
+		return fmt.Sprintf("%s-%d-%d", r.producer, s.queue.Messages, s.queue.Bytes)
 	}
 	return r.producer
 }

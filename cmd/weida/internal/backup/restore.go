@@ -51,6 +51,7 @@ type restoreRun struct {
 	listed   map[uint64]*adminclient.Resource // the queues as awaitReady last saw them, by uid
 	quotas   bool                             // the cluster has a quota, which must not refuse the restore
 	skipped  []Line                           // the resources that the plan leaves out
+	filtered []*archive.Queue                 // the queues of delayed exchanges that lack the messages for skipped queues
 }
 
 // Restore loads a backup file into a cluster. It verifies the file and checks the cluster before it changes
@@ -125,10 +126,17 @@ func (r *restoreRun) choose(b *archive.Backup) error {
 	var names []string
 	queues, others := b.Queues, b.Resources
 	b.Queues, b.Resources = nil, nil
+	routes := newSkippedRoutes(r.Selection.Skip, others)
 	for _, q := range queues {
 		names = append(names, q.Name)
-		delays := specOf[control.QueueSpec](q.Spec).Delays
-		if (delays && r.takesDelays(q, others)) || (!delays && r.Selection.takes(q.Resource)) {
+		takes := r.Selection.takes(q.Resource)
+		if specOf[control.QueueSpec](q.Spec).Delays {
+			var err error
+			if takes, err = r.takesDelays(q, routes); err != nil {
+				return err
+			}
+		}
+		if takes {
 			b.Queues = append(b.Queues, q)
 		}
 	}
@@ -167,6 +175,7 @@ func listContents(report *Report, b *archive.Backup) {
 func (r *restoreRun) execute(ctx context.Context, steps []*restoreStep) error {
 	var records, queues, others, last []*restoreStep
 	var total uint64
+	ctx = withInput(ctx, steps)
 	late := r.latePolicies(steps)
 	for _, s := range steps {
 		switch {
