@@ -3,13 +3,17 @@
 package interop
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"weida/broker/connector/driver"
@@ -129,5 +133,139 @@ func TestJetStreamFilteredSourceStopsOnlyAtItsOwnMessages(t *testing.T) {
 	idle.inOrder(2)
 	if s, err := idle.state(); err != nil || strings.Contains(s.Activity.Basis, "does not show") {
 		t.Errorf("the idle source has %+v, %v", s.Activity, err)
+	}
+}
+
+// sendTo publishes a message of the bare client below the subjects of a stream.
+func (f *flow) sendTo(j *jetStream, stream, subject string, m message, header nats.Header) {
+	f.t.Helper()
+	f.askJetStream(j, "publish", func(ctx context.Context, api jetstream.JetStream) error {
+		_, err := api.PublishMsg(ctx, &nats.Msg{Subject: stream + subject, Data: m.Body, Header: header})
+		return err
+	})
+}
+
+// A sequence that never had a message, or lost it before the source began, is no loss.
+func TestJetStreamSourcePassesSkippedSequences(t *testing.T) {
+	tier.System(t)
+	t.Parallel()
+	j, r := newJetStream(t), newRig(t, 1)
+	type config = jetstream.StreamConfig
+	type origin = jetstream.StreamSource
+	// Each origin gets five messages of .new, with one of .other before each. They come after the source has started.
+	cases := map[string]func(name string) []config{
+		"a mirror with a filter": func(name string) []config {
+			return []config{{Mirror: &origin{Name: name, FilterSubject: name + ".new"}}}
+		},
+		"a mirror with transforms": func(name string) []config {
+			only := []jetstream.SubjectTransformConfig{{Source: name + ".new", Destination: "renamed"}}
+			return []config{{Mirror: &origin{Name: name, SubjectTransforms: only}}}
+		},
+		"a mirror of such a mirror": func(name string) []config {
+			return []config{
+				{Name: name + "-inner", Mirror: &origin{Name: name, FilterSubject: name + ".new"}},
+				{Mirror: &origin{Name: name + "-inner"}},
+			}
+		},
+		"a stream with a filtered source": func(name string) []config {
+			return []config{{Sources: []*origin{{Name: name, FilterSubject: name + ".new"}}}}
+		},
+	}
+	var flows []*flow
+	create := func(f *flow, configs ...config) {
+		for _, c := range configs {
+			c.Name = cmp.Or(c.Name, f.remote)
+			f.askJetStream(j, "create", func(ctx context.Context, api jetstream.JetStream) error {
+				_, err := api.CreateStream(ctx, c)
+				return err
+			})
+		}
+	}
+	start := func(what string, prepare func(f *flow, name string)) *flow {
+		f := r.newFlow(j, source)
+		t.Logf("%s reads %s", f.name, what)
+		f.createQueue(f.spec.Queue, control.QueueSpec{})
+		prepare(f, f.remote+"-origin")
+		f.apply()
+		flows = append(flows, f)
+		return f
+	}
+	own := func(name string, c config) config {
+		c.Name = name
+		c.Subjects = []string{name + ".>"}
+		return c
+	}
+	for what, configs := range cases {
+		f := start(what, func(f *flow, name string) { create(f, append([]config{own(name, config{})}, configs(name)...)...) })
+		for _, m := range numbered(0, 5) {
+			f.sendTo(j, f.remote+"-origin", ".other", message{}, nil)
+			f.sendTo(j, f.remote+"-origin", ".new", m, nil)
+		}
+	}
+	var late []*flow
+	for what, o := range map[string]origin{
+		"a mirror from a sequence on": {OptStartSeq: 4}, "a mirror from a time on": {OptStartTime: new(time.Time)},
+	} {
+		late = append(late, start(what, func(f *flow, name string) {
+			create(f, own(name, config{}))
+			r.must(j.Publish(r.ctx, name, numbered(100, 103)))
+			o.Name = name
+			if o.OptStartTime != nil {
+				*o.OptStartTime = time.Now()
+			}
+			create(f, config{Mirror: &o})
+		}))
+	}
+	first := start("a stream with a first sequence", func(f *flow, _ string) {
+		create(f, own(f.remote, config{FirstSeq: 1000}))
+	})
+	start("a stream with earlier gaps", func(f *flow, _ string) {
+		create(f, own(f.remote, config{MaxMsgsPerSubject: 1}))
+		for i, m := range numbered(0, 5) {
+			f.sendTo(j, f.remote, fmt.Sprint(".", i), message{}, nil)
+			f.sendTo(j, f.remote, fmt.Sprint(".", i), m, nil)
+		}
+	})
+	time.Sleep(2500 * time.Millisecond) // a heartbeat tells the idle sources where their streams are
+	for _, f := range late {
+		r.must(j.Publish(r.ctx, f.remote+"-origin", numbered(0, 5)))
+	}
+	first.feed(numbered(0, 5))
+	for _, f := range flows {
+		f.inOrder(5)
+	}
+}
+
+// A message's time to live and a rollup remove messages also where only acknowledgements seem to.
+func TestJetStreamSourceStopsAtMessagesThatHeadersRemove(t *testing.T) {
+	tier.System(t)
+	t.Parallel()
+	j, r := newJetStream(t), newRig(t, 1)
+	var flows []*flow
+	for _, c := range []jetstream.StreamConfig{
+		{Retention: jetstream.WorkQueuePolicy, AllowMsgTTL: true}, {Retention: jetstream.InterestPolicy, AllowRollup: true},
+	} {
+		f := r.newFlow(j.with(c), source)
+		f.create(control.QueueSpec{})
+		f.apply()
+		f.readyWith("The consumer")
+		f.feed(numbered(0, 2))
+		f.inOrder(2)
+		flows = append(flows, f)
+	}
+	r.must(r.Nodes[0].Stop())
+	expired, rolled := flows[0], flows[1]
+	expired.sendTo(j, expired.remote, ".new", message{}, nats.Header{jetstream.MsgTTLHeader: {"1s"}})
+	expired.withStream(j, "the message expires", func(ctx context.Context, s jetstream.Stream) error {
+		if _, err := s.GetMsg(ctx, 3); !errors.Is(err, jetstream.ErrMsgNotFound) {
+			return cmp.Or(err, errors.New("it is still there"))
+		}
+		return nil
+	})
+	rolled.feed(numbered(2, 3))
+	rolled.sendTo(j, rolled.remote, ".new", message{}, nats.Header{jetstream.MsgRollup: {jetstream.MsgRollupAll}})
+	r.must(r.Start(r.Nodes[0]))
+	for _, f := range flows {
+		f.stopsWith(driver.PositionLost, "sequence 3")
 	}
 }

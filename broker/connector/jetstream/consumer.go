@@ -67,7 +67,8 @@ func (s *source) prepare(ctx context.Context, o driver.Options) error {
 	}
 	info := stream.CachedInfo()
 	s.partition = s.partitionOf(info)
-	s.watch = removalWatchOf(info.Config, s.filter(), o.Losses)
+	s.watch = removalWatchOf(info, s.filter(), o.Losses)
+	s.isMirror = info.Config.Mirror != nil
 	skip, err := s.skipsExisting(ctx, o, existing, info)
 	if err != nil {
 		return err

@@ -40,6 +40,8 @@ type progress struct {
 	Next uint64 `json:"next,omitempty"`
 	// Awaited is the sequence of a message that the filter selects, and that was unread when the source looked it up.
 	Awaited uint64 `json:"awaited,omitempty"`
+	// Sparse is the end of a stream that already had gaps when the source began, or 0. Those gaps are no loss.
+	Sparse uint64 `json:"sparse,omitempty"`
 	// Unchecked says that the stream has removed unread messages, which the filter may have selected.
 	Unchecked bool `json:"unchecked,omitempty"`
 }
@@ -75,6 +77,7 @@ func (p *progress) begin(from uint64, id int64) {
 func (p *progress) forgetNext() {
 	p.Next = 0
 	p.Awaited = 0
+	p.Sparse = 0
 }
 
 // firstReused returns the first sequence that the stream has used or will use for a second message, or 0 if there is

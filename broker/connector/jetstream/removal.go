@@ -15,8 +15,8 @@ import (
 )
 
 // The server skips what a stream's limits, a purge or a deletion has removed, and tells no consumer. This file notices
-// that. It needs a sequence that is known to be for the source. Without a filter, that is each one. With a filter, it
-// is one that the source has looked up, because the server does not show the subject of a removed message.
+// that. It needs a sequence that is known to be for the source. Without a filter or gaps, that is each one.
+// Otherwise it is one that the source has looked up, because the server shows nothing about a missing message.
 
 // errSkipped ends a connection. The next one finds out whether the message is lost, or another has stored it.
 var errSkipped = errors.New("the server has skipped a message that the source has not read")
@@ -33,7 +33,8 @@ const (
 	watchFiltered                     // only some are
 )
 
-func removalWatchOf(config js.StreamConfig, filter string, losses []string) removalWatch {
+func removalWatchOf(info *js.StreamInfo, filter string, losses []string) removalWatch {
+	config := info.Config
 	outside := func(subject string) bool {
 		return !matches(filter, subject) || (strings.HasSuffix(subject, ">") && !strings.HasSuffix(filter, ">"))
 	}
@@ -43,26 +44,45 @@ func removalWatchOf(config js.StreamConfig, filter string, losses []string) remo
 		return watchNone
 	case config.Retention != js.LimitsPolicy && !limitsRemove(config):
 		return watchNone
-	case filter != ">" && (hasOtherSubjects || slices.ContainsFunc(config.Subjects, outside)):
+	case skipsSequences(info), filter != ">" && (hasOtherSubjects || slices.ContainsFunc(config.Subjects, outside)):
 		return watchFiltered
 	}
 	return watchAll
 }
 
+// skipsSequences reports whether a stream has sequences that never had a message. A mirror keeps those of its origin,
+// without the messages that its filter leaves out or that the origin lacks.
+func skipsSequences(info *js.StreamInfo) bool {
+	m := info.Config.Mirror
+	return m != nil &&
+		(m.FilterSubject != "" || len(m.SubjectTransforms) > 0 || (info.State.NumDeleted > 0 && !removesWithin(info.Config)))
+}
+
 // limitsRemove reports whether a stream removes messages by itself.
 func limitsRemove(config js.StreamConfig) bool {
 	sized := config.MaxMsgs > 0 || config.MaxBytes > 0
-	return config.MaxAge > 0 || (sized && config.Discard == js.DiscardOld) ||
-		(config.MaxMsgsPerSubject > 0 && !config.DiscardNewPerSubject)
+	return config.MaxAge > 0 || (sized && config.Discard == js.DiscardOld) || removesWithin(config)
+}
+
+// removesWithin reports whether a stream removes others than its oldest messages by itself. The server allows
+// schedules only with rollups, and delete markers only with times to live.
+func removesWithin(config js.StreamConfig) bool {
+	return (config.MaxMsgsPerSubject > 0 && !config.DiscardNewPerSubject) || config.AllowMsgTTL || config.AllowRollup
+}
+
+// looksUp reports whether the source knows of a message from next on only if it has looked it up.
+func (s *source) looksUp(p *progress, next uint64) bool {
+	return s.watch == watchFiltered || (s.watch == watchAll && next <= p.Sparse)
 }
 
 // expected returns the first sequence from next on that is known to be for the source, or 0.
-func (s *source) expected(next, awaited uint64) uint64 {
+func (s *source) expected(p *progress, next uint64) uint64 {
 	switch {
+	case next == 0:
+	case s.looksUp(p, next) && p.Awaited >= next:
+		return p.Awaited
 	case s.watch == watchAll:
-		return next
-	case s.watch == watchFiltered && awaited >= next:
-		return awaited
+		return max(next, p.Sparse+1)
 	}
 	return 0
 }
@@ -71,9 +91,12 @@ func (s *source) expected(next, awaited uint64) uint64 {
 // floor. The server raises that too when it removes messages, so it proves nothing.
 func (s *source) checkRemoved(ctx context.Context, state js.StreamState, p *progress, floor uint64) error {
 	if p.Next == 0 {
+		if state.NumDeleted > 0 {
+			p.Sparse = state.LastSeq
+		}
 		return nil
 	}
-	if sequence := s.expected(p.Next, p.Awaited); sequence != 0 && sequence <= state.LastSeq {
+	if sequence := s.expected(p, p.Next); sequence != 0 && sequence <= state.LastSeq {
 		found, err := s.firstFrom(ctx, sequence)
 		if err != nil {
 			return err
@@ -86,13 +109,13 @@ func (s *source) checkRemoved(ctx context.Context, state js.StreamState, p *prog
 			}
 		}
 	}
-	if s.watch == watchFiltered && state.FirstSeq > p.Next {
+	if s.looksUp(p, p.Next) && state.FirstSeq > p.Next {
 		p.Unchecked = true
 	}
 	p.Next = max(p.Next, floor+1) // somebody may have moved the consumer
 	s.unread = p.Next
 	var err error
-	if s.watch == watchFiltered && p.Awaited < p.Next {
+	if s.looksUp(p, p.Next) && p.Awaited < p.Next {
 		p.Awaited, err = s.firstFrom(ctx, p.Next)
 	}
 	return err
@@ -114,7 +137,7 @@ func (s *source) advance(sequence uint64, delivered bool) bool {
 	s.memory.mu.Lock()
 	defer s.memory.mu.Unlock()
 	p := &s.memory.progress
-	if expected := s.expected(s.unread, p.Awaited); expected != 0 && expected < sequence {
+	if expected := s.expected(p, s.unread); expected != 0 && expected < sequence {
 		s.skipped = true
 		return false
 	}
@@ -144,9 +167,9 @@ func (s *source) endAfterSkip(ctx context.Context) error {
 	return s.explain(s.alive.Err())
 }
 
-// lookAhead lets a source with a filter that is behind remember one of its unread messages.
+// lookAhead lets a source that is behind remember one of its unread messages, if it has to look them up.
 func (s *source) lookAhead(ctx context.Context, state js.StreamState, consumer *js.ConsumerInfo) error {
-	if s.watch != watchFiltered || consumer.NumPending == 0 {
+	if !s.looksUp(&s.progress, consumer.Delivered.Stream+1) || consumer.NumPending == 0 {
 		return nil
 	}
 	found, err := s.firstFrom(ctx, consumer.Delivered.Stream+1)

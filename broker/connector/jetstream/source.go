@@ -37,6 +37,7 @@ type source struct {
 	progress  progress // as of the reset
 	guarantee driver.Guarantee
 	watch     removalWatch
+	isMirror  bool
 	batch     int
 	inbox     string
 	messages  chan *nats.Msg
@@ -183,7 +184,9 @@ func (s *source) status(m *nats.Msg) error {
 			return errOutOfOrder
 		}
 		s.behind = count != s.deliveries
-		if passed, err := strconv.ParseUint(m.Header.Get("Nats-Last-Stream"), 10, 64); err == nil && !s.behind {
+		// A mirror that has had no message yet begins wherever its origin does.
+		passed, err := strconv.ParseUint(m.Header.Get("Nats-Last-Stream"), 10, 64)
+		if err == nil && !s.behind && (passed > 0 || !s.isMirror) {
 			s.mu.Lock()
 			defer s.mu.Unlock()
 			s.advance(passed+1, false)
