@@ -24,7 +24,7 @@ const (
 
 // subjects has the order of the tree. A package may import its own subject, and those before it.
 var subjects = []subject{
-	{"internal", xxh3 + unix + yaml},
+	{"internal", "github.com/moby/sys/mountinfo" + xxh3 + unix + yaml},
 	{"segment", xxh3},
 	{"fsync", unix},
 	{"wal", compress},
@@ -48,7 +48,7 @@ var subjects = []subject{
 	{"broker", ""},
 	{"broker/tests", "*"},
 	{"workload", "github.com/HdrHistogram github.com/anishathalye/porcupine github.com/nats-io/nats.go " +
-		"github.com/rabbitmq/amqp091-go golang.org/x/sync" + quic},
+		"github.com/rabbitmq/amqp091-go github.com/Azure/go-amqp golang.org/x/sync" + quic},
 	{"examples", ""},
 	{"clients", ""},
 	{"cmd", "github.com/spf13 golang.org/x/oauth2 mvdan.cc/sh/v3 github.com/nats-io/nats.go" + jose + unix},

@@ -8,8 +8,6 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
-	"strconv"
-	"strings"
 
 	"weida/internal/lists"
 )
@@ -24,6 +22,8 @@ type Mount struct {
 	Type    string
 	Source  string
 	Options []string // of the mount and of the file system
+	// Backing is the path that gets the mount's writes: the upper folder of an overlay, or the file of a loop device.
+	Backing string
 }
 
 var (
@@ -36,7 +36,7 @@ func DropsFlushes(option string) bool {
 	return slices.Contains([]string{"nobarrier", "barrier=0", "volatile", "fsync=volatile"}, option)
 }
 
-// Volatile returns why a power cut loses what was flushed on the mount, or "".
+// Volatile returns why a power cut loses what was flushed on the mount, or "". It does not follow Backing.
 func (m *Mount) Volatile() string {
 	option := lists.First(m.Options, DropsFlushes)
 	switch {
@@ -50,44 +50,24 @@ func (m *Mount) Volatile() string {
 	return ""
 }
 
-// parse finds a mount by its id in the text of a mountinfo.
-func parse(text string, id uint64) (m Mount, found bool) {
-	for line := range strings.Lines(text) {
-		left, right, _ := strings.Cut(line, " - ")
-		a, b := strings.Fields(left), strings.Fields(right)
-		if len(a) < 6 || len(b) < 3 || a[0] != strconv.FormatUint(id, 10) {
-			continue
-		}
-		m = Mount{Root: unescape(a[3]), Point: unescape(a[4]), Type: b[0], Source: unescape(b[1])}
-		m.Options = lists.AppendNew(m.Options, strings.Split(a[5], ",")...)
-		m.Options = lists.AppendNew(m.Options, strings.Split(b[2], ",")...)
-		return m, true
-	}
-	return m, false
-}
-
-// anyBelow reports whether the text of a mountinfo has a mount point below a directory.
-func anyBelow(text, dir string) bool {
-	prefix := strings.TrimSuffix(dir, "/") + "/"
-	for line := range strings.Lines(text) {
-		if a := strings.Split(line, " "); len(a) < 6 || strings.HasPrefix(unescape(a[4]), prefix) {
-			return true
-		}
-	}
-	return false
-}
-
-// unescape reads the octal escapes of a mountinfo.
-func unescape(s string) string {
-	return strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`).Replace(s)
-}
-
-// VolatileAt is Volatile for the mount on which a directory lies, or would be created. A mount that is not listed, as
-// in a chroot, gives "".
+// VolatileAt is Volatile for the mount on which a directory lies, or would be created, and for the mounts that back it.
+// A mount that is not listed, as in a chroot, gives "".
 func VolatileAt(dir string) string {
 	m, err := Of(dir)
 	if parent := filepath.Dir(dir); errors.Is(err, fs.ErrNotExist) && parent != dir {
 		return VolatileAt(parent)
 	}
-	return m.Volatile()
+	var way string
+	// A backing path may be hidden by its own mount, or belong to another mount namespace, as in a container.
+	for seen := []string{}; err == nil && !slices.Contains(seen, m.Point); m, err = Of(m.Backing) {
+		if why := m.Volatile(); why != "" {
+			return way + why
+		}
+		if !filepath.IsAbs(m.Backing) {
+			break
+		}
+		seen = append(seen, m.Point)
+		way += fmt.Sprintf("%s writes to %s, and ", m.Point, m.Backing)
+	}
+	return ""
 }
