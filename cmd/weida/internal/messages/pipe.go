@@ -3,6 +3,7 @@ package messages
 import (
 	"context"
 	"fmt"
+	"math"
 	"os"
 	"time"
 
@@ -21,13 +22,16 @@ const (
 	pipeWatch = time.Second
 	// pipeSize is the usual capacity of a pipe.
 	pipeSize = 64 << 10
+	// unreadUnknown is pipeState.unread of a socket that has discarded what it held.
+	unreadUnknown = math.MaxUint32
 )
 
 var errBrokenPipe = exit.Silent(statusBrokenPipe)
 
 // pipeState describes the other end of a pipe.
 type pipeState struct {
-	broken bool  // no process can read the pipe
+	broken bool // no process can read the pipe
+	socket bool
 	full   bool  // a write would wait
 	unread int64 // the bytes in the pipe; for a socket, at least that many
 }
@@ -110,6 +114,9 @@ func (o *subOutput) measureTaken() (int64, pipeState) {
 	if state.broken { // no later write succeeds, but the last one may not be counted yet
 		o.writing.Lock()
 		written = o.written.Load()
+		if state.socket && o.failed { // the write may have taken the socket's error
+			state.unread = unreadUnknown
+		}
 		o.writing.Unlock()
 	}
 	for {

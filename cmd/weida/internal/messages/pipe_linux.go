@@ -1,7 +1,6 @@
 package messages
 
 import (
-	"math"
 	"os"
 	"time"
 
@@ -20,10 +19,13 @@ func stateOfPipe(f *os.File) (state pipeState) {
 		state.broken = err == nil && polled[0].Revents&(unix.POLLERR|unix.POLLHUP) != 0
 		state.full = err == nil && polled[0].Revents == 0
 		held, err := unix.IoctlGetUint32(int(fd), unix.TIOCOUTQ) // only a socket answers this
-		if err != nil {
+		state.socket = err == nil
+		if !state.socket {
 			held, _ = unix.IoctlGetUint32(int(fd), unix.TIOCINQ)
-		} else if state.broken {
-			held = math.MaxUint32 // a closed socket has discarded what it held
+		} else if _, err := unix.Poll(polled, 0); err != nil || polled[0].Revents&unix.POLLERR != 0 {
+			// Linux sets POLLERR if the reader closes with unread bytes, and then discards them. So this poll is the later.
+			state.broken = state.broken || err == nil
+			held = unreadUnknown
 		}
 		state.unread = int64(held)
 	})

@@ -8,7 +8,10 @@ import (
 	"io"
 	"os"
 	"slices"
+	"sync"
 	"testing"
+
+	"golang.org/x/sys/unix"
 
 	"weida/broker/client"
 )
@@ -55,5 +58,38 @@ func TestTakenMessagesAreSettledAfterThePipeBreaks(t *testing.T) {
 	close(broken)
 	if err := loop.end(); !errors.Is(err, errBrokenPipe) || !slices.Equal(settled, []uint64{0, 1, 2}) {
 		t.Errorf("settled %v, and ended with %v", settled, err)
+	}
+}
+
+// Node.js gives its child a socket, and may close it as soon as it has the message.
+func TestClosedSocketHasTakenOnlyWhatItHasRead(t *testing.T) {
+	for name, c := range map[string]struct {
+		written, read int
+		want          error
+	}{
+		"all is read":      {100, 100, nil},
+		"a byte is unread": {100, 99, errBrokenPipe},
+		"a write waits":    {8 << 20, 1, errBrokenPipe},
+	} {
+		ends, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		parent, child := os.NewFile(uintptr(ends[0]), "parent"), os.NewFile(uintptr(ends[1]), "child")
+		out := newSubOutput(t.Context(), child)
+		out.pipe = child
+		var reading sync.WaitGroup
+		reading.Go(func() {
+			if _, err := io.ReadFull(parent, make([]byte, c.read)); err != nil {
+				t.Error(err)
+			}
+			parent.Close()
+		})
+		n, _ := out.write(make([]byte, c.written)) // the large one fails
+		reading.Wait()
+		if err := out.awaitTaken(int64(n), true, out.overdue); !errors.Is(err, c.want) {
+			t.Errorf("%s: got %v, want %v", name, err, c.want)
+		}
+		child.Close()
 	}
 }

@@ -30,6 +30,7 @@ type subOutput struct {
 	to       io.Writer
 	stopped  context.Context
 	writing  sync.Mutex   // held from the start of a write until written counts it
+	failed   bool         // a write has failed; guarded by writing
 	written  atomic.Int64 // bytes whose write has ended
 	unsure   atomic.Int64 // further bytes, whose write was given up; they may have reached the reader
 	taken    atomic.Int64 // of those written, the bytes that have left a pipe
@@ -78,7 +79,8 @@ func (o *subOutput) write(b []byte) (int, error) {
 		}
 	}
 	o.written.Add(int64(n))
-	if errors.Is(err, syscall.EPIPE) {
+	o.failed = o.failed || err != nil
+	if errors.Is(err, syscall.EPIPE) || errors.Is(err, syscall.ECONNRESET) {
 		err = errBrokenPipe
 	}
 	return n, err
