@@ -46,7 +46,7 @@ func ReadContext(path string) (ContextFile, error) {
 	if err != nil {
 		return c, err
 	}
-	doc, _, err := document.First(b)
+	doc, err := document.Only(b)
 	if err == nil {
 		err = document.Schema{Tag: "yaml"}.Decode(doc, &c)
 	}

@@ -57,7 +57,7 @@ func writeAll[Spec, Written any](out *bytes.Buffer, kind control.Kind, list []Re
 		}
 		text, err := document.FromJSON(encoded)
 		if err == nil && len(text) > document.ValuesMax { // a shorter one is within the reader's limits
-			_, _, err = document.First(text)
+			_, err = document.Only(text)
 		}
 		if err != nil {
 			return fmt.Errorf("%s is too large for a manifest, which holds about 20,000 bindings",

@@ -147,14 +147,16 @@ func TestNodeFilesAsUsersSaveThem(t *testing.T) {
 	utf16LE := "\xff\xfe" + strings.Join(strings.Split(text, ""), "\x00") + "\x00"
 	for _, saved := range []string{
 		text, "\uFEFF" + strings.ReplaceAll(text, "\n", "\r\n"), utf16LE, "---\n" + text + "---\n",
-		text + "---\nname: n2\nunknown: 1\n", text + "...\nname: n2\n",
 	} {
 		var got File
 		if err := Decode("n.yaml", []byte(saved), &got); err != nil || !reflect.DeepEqual(got, want) {
 			t.Errorf("%q: got %+v, %v", saved, got, err)
 		}
 	}
-	for saved, cause := range map[string]string{"  name: a\ndata: b\n": "[2:1]", "# a\n": "is empty"} {
+	for saved, cause := range map[string]string{
+		"  name: a\ndata: b\n": "[2:1]", "# a\n": "is empty",
+		text + "---\nmemory: 1GiB\n": "a second document", text + "...\nname: n2\n": "a second document",
+	} {
 		if err := Decode("n.yaml", []byte(saved), new(File)); err == nil || !strings.Contains(err.Error(), cause) {
 			t.Errorf("%q: got %v, want %q", saved, err, cause)
 		}

@@ -4,13 +4,9 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"io"
-	"log/slog"
-	"os"
 	"path/filepath"
 	"reflect"
 	"strings"
-	"sync"
 
 	"weida/broker/api/wording"
 	"weida/fsync"
@@ -35,25 +31,11 @@ var configSchema = document.Schema{
 	Signed: []string{"bytesPerSecond"},
 }
 
-// warnedFiles holds the paths whose second document was reported. Some commands read a file more than once.
-var warnedFiles sync.Map
-
 // Decode is Read for a file's bytes.
 func Decode(path string, b []byte, into any) error {
-	doc, ignored, err := document.First(b)
+	doc, err := document.Only(b)
 	if err == nil {
 		err = configSchema.Decode(doc, into)
-	}
-	if ignored != 0 {
-		var out io.Writer = os.Stderr
-		if f, ok := into.(*File); ok {
-			out = InLogFormat(f.LogFormat, out, slog.LevelWarn)
-		}
-		_, warned := warnedFiles.LoadOrStore(path, true)
-		if !warned {
-			fmt.Fprintf(out, "weida: warning: %s: the document at line %d is ignored; only the first one is read\n",
-				path, ignored)
-		}
 	}
 	if err == nil {
 		return nil

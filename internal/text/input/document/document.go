@@ -50,21 +50,20 @@ func Each(file []byte, visit func(Value) error) error {
 	return eachYAML(text, each)
 }
 
-// First returns the first document of a file. ignored is the line of the second document, or 0 if there is none.
-// Empty documents do not count.
-func First(file []byte) (first Value, ignored int, err error) {
+// Only returns the document of a file, and refuses a second one. Empty documents do not count.
+func Only(file []byte) (only Value, err error) {
 	err = Each(file, func(v Value) error {
-		if first.node == nil {
-			first = v
-		} else if ignored == 0 {
-			ignored = v.node.Line
+		if only.node != nil {
+			return v.Errorf("a second document begins here, and this file may have only one; remove it, or the line --- " +
+				"before it")
 		}
+		only = v
 		return nil
 	})
-	if err == nil && first.node == nil {
+	if err == nil && only.node == nil {
 		err = errors.New("the file is empty")
 	}
-	return first, ignored, err
+	return only, err
 }
 
 func isNull(n *yaml.Node) bool { return n.Kind == yaml.ScalarNode && n.Tag == "!!null" }
