@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 
@@ -19,7 +20,7 @@ func admitToPolicies(who access.Principal, state *control.State, m control.Mutat
 	switch {
 	case m.Definition != nil && m.Definition.IsPolicy() && m.Verb == control.Apply:
 		isStored := func(d control.Definition) bool { return d.Spec == *m.Definition }
-		if _, err := control.ParsePolicy(m.Definition); err != nil && !slices.ContainsFunc(state.Definitions(), isStored) {
+		if err := checkPolicy(m.Definition, state); err != nil && !slices.ContainsFunc(state.Definitions(), isStored) {
 			return m, httpapi.WrongField("spec.value", "%v", err)
 		}
 	case who.IsAdmin():
@@ -29,6 +30,20 @@ func admitToPolicies(who access.Principal, state *control.State, m control.Mutat
 		return admitExchangeToPolicies(who, state, m)
 	}
 	return m, nil
+}
+
+// checkPolicy returns an error unless all nodes can read a policy.
+func checkPolicy(spec *control.DefinitionSpec, state *control.State) error {
+	p, err := control.ParsePolicy(spec)
+	if err != nil || state.ClusterVersion() >= feature.PlacementKeys {
+		return err
+	}
+	for _, key := range control.PlacementKeys {
+		if p.Value.Definition[key] != nil {
+			return fmt.Errorf("the key %s needs cluster version %d; upgrade all nodes first", key, feature.PlacementKeys)
+		}
+	}
+	return nil
 }
 
 const movesRoute = "spec.virtualHost moves the route of a policy, which needs the role admin"

@@ -80,10 +80,13 @@ var keyRules = map[string]keyRule{
 var EffectiveKeys = slices.Sorted(maps.Keys(keyRules))
 
 // keysWithoutEffect say how RabbitMQ stores, places or mirrors a queue. weida decides that itself.
-var keysWithoutEffect = append([]string{
+var keysWithoutEffect = slices.Concat([]string{
 	"ha-sync-batch-size", "queue-version", "queue-leader-locator", "max-in-memory-length", "max-in-memory-bytes",
 	"initial-cluster-size", "target-group-size", "stream-max-segment-size-bytes", "stream-filter-size-bytes",
-}, mirroringKeys...)
+}, mirroringKeys, PlacementKeys)
+
+// PlacementKeys need feature.PlacementKeys. A node without it would ignore their whole policy.
+var PlacementKeys = []string{"member-placement-tag", "consumer-disconnected-timeout"}
 
 // check returns an error for the first key that a policy cannot have.
 func (k PolicyKeys) check(operator bool) error {

@@ -151,7 +151,7 @@ func TestWhatIsLeftOutIsNamed(t *testing.T) {
 	wantNotes(t, r, "virtual host a: its limits", "virtual host /a: left out", "client/two words: left out",
 		"client/idle: its tags", "client/idle: its limits", "queue type mqtt", "queue/a/q: left out",
 		"type x-random", "binding of exchange/later", "exchange/inner: the file uses it", "federation-upstream up",
-		"mqtt_port_to_vhost_mapping", "section queus")
+		"mqtt_port_to_vhost_mapping", "section queus", "virtual host s: its default_queue_type is left out, because mqtt")
 }
 
 func TestUndefinedAsksForPresence(t *testing.T) {

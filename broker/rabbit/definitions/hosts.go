@@ -99,11 +99,18 @@ func (c *converter) convertHosts() {
 	for _, prefix := range c.hosts.prefixes {
 		h := c.hosts.byPrefix[prefix]
 		record := hostRecord{h.description, append([]string{}, h.tags...), typeNamed(h.defaultQueueType)}
-		if !slices.Contains([]string{classic, quorum, stream}, record.DefaultQueueType) {
+		subject := "virtual host " + shown(h.name)
+		switch record.DefaultQueueType {
+		case classic, quorum, stream:
+		case "", "undefined":
+			record.DefaultQueueType = ""
+		default:
+			c.note(subject, "its default_queue_type is left out, because %s is none of classic, quorum and stream",
+				shown(h.defaultQueueType))
 			record.DefaultQueueType = ""
 		}
 		isOuter := func(other string) bool { return other != "" && other != prefix && strings.HasPrefix(prefix, other) }
-		switch subject := "virtual host " + shown(h.name); {
+		switch {
 		case prefix == "" && cmp.Or(record.DefaultQueueType, classic) == classic:
 		case slices.ContainsFunc(c.hosts.prefixes, isOuter):
 			c.note(subject, "it is not created, because its names lie within another one; later queues get no default type")
