@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"os"
 	"os/signal"
 	"strings"
 	"syscall"
@@ -31,16 +32,20 @@ func cleanRuns(cmd *cobra.Command, tool string) (err error) {
 	if err != nil {
 		return err
 	}
-	run, err := scratch.Connect(cmd.Context(), remoteOf(cmd), tool, new(terminal.Progress))
+	ctx, stop := untilHangup(cmd.Context())
+	defer stop()
+	run, err := scratch.Connect(ctx, remoteOf(cmd), tool, new(terminal.Progress))
 	if err != nil {
 		return err
 	}
 	defer run.Close()
-	return run.Clean(cmd.Context())
+	return run.Clean(ctx)
 }
 
-// untilHangup makes the end of the terminal act as Ctrl-C does, unless the command runs under nohup.
+// untilHangup makes the end of the terminal act as Ctrl-C does, unless the command runs under nohup. It also
+// lets the command outlive the reader of its output, which Ctrl-C ends too.
 func untilHangup(ctx context.Context) (context.Context, context.CancelFunc) {
+	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
 	if signal.Ignored(syscall.SIGHUP) {
 		return context.WithCancel(ctx)
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -53,11 +54,14 @@ func newVerify() *cobra.Command {
 		ctx, stop := untilHangup(cmd.Context())
 		defer stop()
 		report, err := run(ctx, remoteOf(cmd), o)
-		err = printResult(report, err, asJSON, func(r *verify.Report) error {
+		if err != nil {
+			return err
+		}
+		err = printResult(report, nil, asJSON, func(r *verify.Report) error {
 			_, err := fmt.Print(r.Text())
 			return err
 		})
-		if err != nil {
+		if err != nil && !errors.Is(err, syscall.EPIPE) { // without a reader, the status alone tells the verdict
 			return err
 		}
 		return exit.Silent(report.Verdict.Status())

@@ -6,5 +6,5 @@
 // The commands run in one more namespace, with a key that has only the rights which their help names.
 //
 // The long tier makes 50 runs of verify under faults, or WEIDA_RUNS. It also imposes limits that bench has to name,
-// which needs an idle machine.
+// which needs an idle machine. It imposes them again while it keeps all cores busy.
 package prove

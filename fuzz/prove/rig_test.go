@@ -198,6 +198,13 @@ func (c *command) said() string {
 
 // begin starts a command with the key in a folder. The words of args have no spaces.
 func (r *rig) begin(key, args string, more ...string) *command {
+	c := r.prepare(key, args, more...)
+	must(r.t, c.Start())
+	return c
+}
+
+// prepare is begin without the start.
+func (r *rig) prepare(key, args string, more ...string) *command {
 	ctx, cancel := context.WithTimeout(r.t.Context(), hang)
 	r.t.Cleanup(cancel)
 	words := append(append(append(r.workstation[1:4:4], weida), strings.Fields(args)...), more...)
@@ -206,7 +213,6 @@ func (r *rig) begin(key, args string, more ...string) *command {
 	c.Env = []string{"PATH=/usr/bin:/bin", "WEIDA_CONTEXT=" + key}
 	c.Stdout = &c.stdout
 	c.Stderr = c
-	must(r.t, c.Start())
 	return c
 }
 

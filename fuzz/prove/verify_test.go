@@ -365,3 +365,31 @@ func TestCheckAfterTheRunHasDied(t *testing.T) {
 		t.Errorf("the record alone gives:\n%s", again)
 	}
 }
+
+func TestVerifyNamesTheLimitOfItsKey(t *testing.T) {
+	tier.System(t, tier.Root)
+	t.Parallel()
+	r := newRig(t, 1, "", 1)
+	const named = "the key verify is limited to 30 messages a second"
+	blamesConnections := func(report string) {
+		t.Helper()
+		if strings.Contains(report, "most frequent cause") {
+			t.Errorf("the report names a cause:\n%s", report)
+		}
+	}
+	overtaken := r.verify("")
+	r.awaitMessages(r.nodes[0], 100)
+	r.admin("client limit verify --messages-per-second 30")
+	r.awaitMessages(r.nodes[0], 30)
+	must(t, overtaken.Process.Signal(os.Interrupt))
+	_ = overtaken.Wait() // the verdict depends on how much is unanswered
+	blamesConnections(overtaken.stdout.String())
+	contains(t, overtaken.stdout.String(), "had no answer yet when the load ended")
+
+	refused := r.begin("verify", "verify --record refused.jsonl --rate 100 --duration 3s")
+	refused.end(3)
+	contains(t, refused.said(), named)
+	fitted := r.begin("verify", "verify --record fitted.jsonl --duration 3s")
+	blamesConnections(fitted.end(passed))
+	contains(t, fitted.said(), named, "publishing 15 messages a second")
+}

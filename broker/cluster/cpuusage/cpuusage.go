@@ -3,6 +3,7 @@ package cpuusage
 
 import (
 	"runtime"
+	"sync"
 	"time"
 
 	"github.com/prometheus/procfs"
@@ -23,11 +24,38 @@ func Read() status.CPUUsage {
 	if err := readCores(&u); err != nil {
 		return status.CPUUsage{Seconds: u.Seconds, Machine: u.Machine}
 	}
-	for _, t := range cgroup.CPUThrottling(cgroup.Root, cgroup.Own()) {
-		u.Periods += t.Periods
-		u.ThrottledPeriods += t.ThrottledPeriods
-	}
+	u.Periods, u.ThrottledPeriods = ownQuotas.read(func() map[string]cgroup.Throttling {
+		return cgroup.CPUThrottling(cgroup.Root, cgroup.Own())
+	})
 	return u
+}
+
+// quotas counts the periods of nested CPU quotas as those of one. Between two readings, only the quota counts that was
+// used up most often. A sum would hide it among the periods of the others.
+type quotas struct {
+	mu                 sync.Mutex
+	last               map[string]cgroup.Throttling
+	periods, throttled int64
+}
+
+var ownQuotas quotas
+
+func (q *quotas) read(groups func() map[string]cgroup.Throttling) (periods, throttled int64) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	now := groups()
+	for group, t := range now {
+		t.Periods -= q.last[group].Periods
+		t.ThrottledPeriods -= q.last[group].ThrottledPeriods
+		if t.Periods > 0 && t.ThrottledPeriods*periods >= throttled*t.Periods {
+			periods = t.Periods
+			throttled = t.ThrottledPeriods
+		}
+	}
+	q.last = now
+	q.periods += periods
+	q.throttled += throttled
+	return q.periods, q.throttled
 }
 
 func readCores(u *status.CPUUsage) error {

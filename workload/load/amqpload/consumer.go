@@ -27,7 +27,7 @@ type consumer struct {
 }
 
 // openConsumer starts a consumer. Every body must have the given size.
-func openConsumer(conn *amqp091.Connection, queue string, size int, e load.Events) (*consumer, error) {
+func openConsumer(conn Opener, queue string, size int, e load.Events) (*consumer, error) {
 	channel, err := conn.Channel()
 	if err != nil {
 		return nil, err

@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/rabbitmq/amqp091-go"
@@ -34,25 +35,37 @@ const blockedMax = 15 * time.Second
 
 // node holds the connections to one node. Consumers have their own, so that the flow control of publishes does not
 // delay acknowledgements.
-type node struct{ publishing, consuming *amqp091.Connection }
+type node struct{ publishing, consuming *pool }
 
 // Dial connects to the node at each URL.
 func Dial(urls []string, queues []Queue) (*Driver, error) {
 	d := &Driver{Queues: queues}
 	d.blocked, d.giveUp = context.WithCancelCause(context.Background())
 	for i, url := range urls {
-		publishing, err := amqp091.Dial(url)
-		if err != nil {
-			return nil, errors.Join(fmt.Errorf("connect to node %d: %w", i+1, err), d.Close())
+		dial := func() (*amqp091.Connection, error) {
+			conn, err := amqp091.Dial(url)
+			if err != nil {
+				return nil, fmt.Errorf("connect to node %d: %w", i+1, err)
+			}
+			go d.watchBlocks(conn.NotifyBlocked(make(chan amqp091.Blocking, 1)))
+			return conn, nil
 		}
-		consuming, err := amqp091.Dial(url)
-		if err != nil {
-			return nil, errors.Join(fmt.Errorf("connect to node %d: %w", i+1, err), publishing.Close(), d.Close())
+		n := node{&pool{dial: dial}, &pool{dial: dial}}
+		d.nodes = append(d.nodes, n)
+		for _, p := range []*pool{n.publishing, n.consuming} {
+			if _, err := p.connection(0); err != nil {
+				return nil, errors.Join(err, d.Close())
+			}
 		}
-		d.nodes = append(d.nodes, node{publishing, consuming})
-		go d.watchBlocks(publishing.NotifyBlocked(make(chan amqp091.Blocking, 1)))
 	}
 	return d, nil
+}
+
+func (d *Driver) connections() (all []*amqp091.Connection) {
+	for _, n := range d.nodes {
+		all = slices.Concat(all, n.publishing.connections(), n.consuming.connections())
+	}
+	return all
 }
 
 // watchBlocks returns when the connection has ended.
@@ -70,23 +83,22 @@ func (d *Driver) watchBlocks(changes <-chan amqp091.Blocking) {
 
 // Close closes the connections.
 func (d *Driver) Close() (err error) {
-	for _, n := range d.nodes {
-		err = errors.Join(err, n.publishing.Close(), n.consuming.Close())
+	for _, conn := range d.connections() {
+		err = errors.Join(err, conn.Close())
 	}
 	return err
 }
 
 // Abort ends the connections at once. A broker that blocks its publishers would never answer their closing.
 func (d *Driver) Abort() {
-	for _, n := range d.nodes {
-		_ = n.publishing.CloseDeadline(time.Now()) // nothing depends on an orderly end
-		_ = n.consuming.CloseDeadline(time.Now())
+	for _, conn := range d.connections() {
+		_ = conn.CloseDeadline(time.Now()) // nothing depends on an orderly end
 	}
 }
 
 // Version returns the product and the version that the first node announces.
 func (d *Driver) Version() string {
-	p := d.nodes[0].publishing.Properties
+	p := d.nodes[0].publishing.connections()[0].Properties
 	return fmt.Sprintf("%v %v", p["product"], p["version"])
 }
 

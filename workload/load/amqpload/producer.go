@@ -18,7 +18,7 @@ type Producer struct {
 }
 
 // OpenProducer opens a channel for a queue.
-func OpenProducer(conn *amqp091.Connection, queue string) (*Producer, error) {
+func OpenProducer(conn Opener, queue string) (*Producer, error) {
 	channel, err := conn.Channel()
 	if err != nil {
 		return nil, err

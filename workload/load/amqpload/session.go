@@ -44,8 +44,8 @@ func (s *session) Verify(ctx context.Context, published int64) (float64, error) 
 			return err
 		})
 		if err == nil && ready.Load() != want {
-			err = fmt.Errorf("the queues hold %d messages, and should hold %d of the %d that were confirmed",
-				ready.Load(), want, published)
+			err = fmt.Errorf("the queues hold %d messages, and should hold %d of the %d that were confirmed; a policy "+
+				"may limit them", ready.Load(), want, published)
 		}
 		return err
 	})

@@ -47,9 +47,6 @@ func (d *Driver) Close() {
 // Version returns the product and the version of the first server.
 func (d *Driver) Version() string { return "nats-server " + d.conns[0].nats.ConnectedServerVersion() }
 
-// Clustered reports whether the first server is part of a cluster.
-func (d *Driver) Clustered() bool { return d.conns[0].nats.ConnectedClusterName() != "" }
-
 // API returns the context for requests that any server answers.
 func (d *Driver) API() jetstream.JetStream { return d.conns[0].JetStream }
 
@@ -85,6 +82,9 @@ func (d *Driver) eachQueue(ctx context.Context, request func(ctx context.Context
 	})
 }
 
+// ErrNotClustered matches the refusal of a server that can give a stream only one replica.
+var ErrNotClustered = &jetstream.APIError{ErrorCode: 10074}
+
 // Create creates the streams, with the further settings of config. After each, it calls created, whose error ends the
 // work.
 func (d *Driver) Create(ctx context.Context, config jetstream.StreamConfig, created func() error) error {
@@ -97,7 +97,11 @@ func (d *Driver) Create(ctx context.Context, config jetstream.StreamConfig, crea
 		own := config
 		own.Name = d.Streams[i]
 		own.Subjects = []string{own.Name}
-		if _, err := d.API().CreateStream(ctx, own); err != nil {
+		_, err := d.API().CreateStream(ctx, own)
+		if errors.Is(err, ErrNotClustered) {
+			giveUp(err)
+		}
+		if err != nil {
 			return err
 		}
 		if err := created(); err != nil {

@@ -195,6 +195,9 @@ func (r *run) measure(ctx context.Context, l Load) error {
 				continue
 			}
 			point, err := r.pass(ctx, b, Point{Load: l, Broker: described.Name})
+			now := b.describe() // a rival tells its replicas only once it has queues
+			described.Replicas = now.Replicas
+			described.Confirm = now.Confirm
 			switch {
 			case err == nil:
 				passes[i] = append(passes[i], point)

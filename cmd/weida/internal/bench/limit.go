@@ -23,14 +23,13 @@ type LimitKind string
 
 // The kinds of limit.
 const (
-	None       LimitKind = "none" // an open loop has reached its rate
-	Client     LimitKind = "client"
-	CPU        LimitKind = "cpu"
-	Shard      LimitKind = "shard"
-	Connection LimitKind = "connection"
-	Disk       LimitKind = "disk"
-	Network    LimitKind = "network"
-	Unknown    LimitKind = "unknown"
+	None    LimitKind = "none" // an open loop has reached its rate
+	Client  LimitKind = "client"
+	CPU     LimitKind = "cpu"
+	Shard   LimitKind = "shard"
+	Disk    LimitKind = "disk"
+	Network LimitKind = "network"
+	Unknown LimitKind = "unknown" // the counters prove no limit
 )
 
 // use is what a measurement has used. Shares are from 0 to 1, and times are in seconds.
@@ -70,6 +69,8 @@ const (
 	saturated = 0.85
 	// heldBack is the share of the time from which throttling, pauses or a rate limit count.
 	heldBack = 0.3
+	// othersBusy is the share of fully used cores from which other programs make the run's processes wait.
+	othersBusy = 0.25
 	// diskBusy is the share of the time from which flushes follow each other closely.
 	diskBusy = 0.7
 	// latencyShare is the share of a message's latency from which flushes or round trips count.
@@ -84,29 +85,17 @@ const (
 	idleCores = 0.3
 )
 
-// limit applies the rules in order. Limits of CPU time come first, because they also lengthen rounds, flushes and round
-// trips.
+// limit applies the rules in order. Quotas come first, because their counters hold on any host. The other limits of CPU
+// time follow, because they also lengthen rounds, flushes and round trips.
 func (u use) limit() Limit {
 	if u.spec.Rate > 0 && (u.result.Rate() >= 0.95*u.spec.Rate || u.result.Max < u.result.Took/20) {
 		return Limit{Kind: None, Text: "none: it keeps up with --rate"}
 	}
-	for _, rule := range []func() Limit{u.slowClient, u.slowNode, u.longTrips, u.sharedCores} {
-		if l := rule(); l.Kind != "" {
-			return l
-		}
-	}
-	if len(u.nodes) == 0 || u.unknown != "" {
-		return Limit{Kind: Unknown, Text: "unknown: " + cmp.Or(u.unknown, "it is not the client's CPU")}
-	}
-	for _, rule := range []func() Limit{u.shard, u.fewInFlight, u.disk, u.connection, u.network} {
-		if l := rule(); l.Kind != "" {
-			return l
-		}
-	}
-	if u.spec.Rate > 0 {
-		return Limit{Kind: Client, Text: "the client: its producers' windows are full, and nothing else is"}
-	}
-	return limitIf(true, Client, "", "the client: nothing is fully used with %d in flight", u.spec.InFlight)
+	return cmp.Or(
+		u.quota(), u.busyHost(), u.slowClient(), u.pausedNode(), u.longTrips(), u.sharedCores(), u.missingCounters(),
+		u.shard(), u.fewInFlight(), u.disk(), u.connection(), u.network(),
+		Limit{Kind: Unknown, Text: "unknown: no part is fully used; more messages in flight may raise the rate"},
+	)
 }
 
 func limitIf(applies bool, kind LimitKind, node, format string, args ...any) Limit {
@@ -124,50 +113,80 @@ func (u use) most(value func(nodeUse) float64) nodeUse {
 	return slices.MaxFunc(u.nodes, func(a, b nodeUse) int { return cmp.Compare(value(a), value(b)) })
 }
 
-func (u use) slowClient() Limit {
+// quota applies if a CPU quota or a client's rate limit holds the load back.
+func (u use) quota() Limit {
 	c, limited := u.client, u.most(func(n nodeUse) float64 { return n.rateLimited })
-	sharesCores := slices.ContainsFunc(u.nodes, u.shares)
+	n := u.most(func(n nodeUse) float64 { return n.throttled })
 	return cmp.Or(
 		limitIf(c.throttled >= heldBack, Client, "", "the client: it uses up its CPU quota, at %.2f cores", c.used),
 		limitIf(limited.rateLimited >= heldBack, Client, "", "the client: its rate limit on %s", limited.name),
-		limitIf(u.clientPaused >= heldBack && !(sharesCores && c.busy >= saturated), Client, "",
+		limitIf(n.throttled >= heldBack, CPU, n.name, "the CPU of %s: it uses up its quota, at %.2f cores", n.name, n.used),
+	)
+}
+
+// busyHost applies if other programs compete for the cores of a process of the run. The waits for a core then look like
+// pauses, slow flushes and long round trips, so the counters cannot tell the host from a slow disk or link.
+func (u use) busyHost() Limit {
+	for _, n := range append([]nodeUse{{cpuUse: u.client}}, u.nodes...) {
+		users, used := u.usersOf(n.cpuUse)
+		if others := n.busy - ratio(used, float64(n.cores)); n.busy >= saturated && others >= othersBusy {
+			programs := "other programs"
+			if len(u.nodes) == 0 || u.unknown != "" {
+				programs = "other programs or the broker"
+			}
+			return limitIf(true, Unknown, n.name, "unknown on a busy host: %s use %s of the %s of %s", programs,
+				percent(others), cores(n.cores), users)
+		}
+	}
+	return Limit{}
+}
+
+// usersOf names the processes of the run that are on the cores of one of them, and returns how many cores they use.
+func (u use) usersOf(c cpuUse) (users string, used float64) {
+	var names []string
+	for _, n := range append(slices.Clip(u.nodes), nodeUse{name: "the client", cpuUse: u.client}) {
+		if n.sharesCores(c) {
+			names = append(names, n.name)
+			used += n.used
+		}
+	}
+	return wording.Join(names, "and"), used
+}
+
+// sharesCores reports whether two processes seem to run on the same cores.
+func (c cpuUse) sharesCores(other cpuUse) bool {
+	return c.machine == other.machine && c.cores == other.cores && math.Abs(c.busy-other.busy) < 0.1
+}
+
+func (u use) slowClient() Limit {
+	c := u.client
+	besideNode := slices.ContainsFunc(u.nodes, func(n nodeUse) bool { return n.sharesCores(c) })
+	return cmp.Or(
+		limitIf(u.clientPaused >= heldBack && !(besideNode && c.busy >= saturated), Client, "",
 			"the client: it is paused for %s of the time", percent(u.clientPaused)),
-		limitIf(c.busy >= saturated && (c.used >= saturated*float64(c.cores) || (len(u.nodes) > 0 && !sharesCores)),
+		limitIf(c.busy >= saturated && (c.used >= saturated*float64(c.cores) || !besideNode),
 			Client, "", "the client's CPU: %s of %s busy", percent(c.busy), cores(c.cores)),
 	)
 }
 
-// shares reports whether a node seems to run on the client's cores.
-func (u use) shares(n nodeUse) bool {
-	return n.machine == u.client.machine && n.cores == u.client.cores && math.Abs(n.busy-u.client.busy) < 0.1
-}
-
-func (u use) slowNode() Limit {
-	n := u.most(func(n nodeUse) float64 { return n.throttled })
-	paused, isPaused := lists.Lookup(u.nodes, func(n nodeUse) bool { return n.slow == "pauses" })
-	return cmp.Or(
-		limitIf(n.throttled >= heldBack, CPU, n.name, "the CPU of %s: it uses up its quota, at %.2f cores", n.name, n.used),
-		limitIf(isPaused, CPU, paused.name, "the CPU of %s: its process is often paused", paused.name),
-	)
+func (u use) pausedNode() Limit {
+	n, isPaused := lists.Lookup(u.nodes, func(n nodeUse) bool { return n.slow == "pauses" })
+	return limitIf(isPaused, CPU, n.name, "the CPU of %s: its process is often paused", n.name)
 }
 
 // sharedCores names the node whose cores are fully used, with the other processes of the run on them.
 func (u use) sharedCores() Limit {
 	n := u.most(func(n nodeUse) float64 { return n.busy })
-	if len(u.nodes) == 0 {
-		return limitIf(u.client.busy >= saturated, CPU, "", "the CPU of this machine: %s of %s busy", percent(u.client.busy),
-			cores(u.client.cores))
-	}
 	if n.busy < saturated {
 		return Limit{}
 	}
-	beside := lists.Filter(u.nodes, func(x nodeUse) bool { return x.machine == n.machine && x.busy >= saturated })
-	users := lists.Map(beside, func(x nodeUse) string { return x.name })
-	if u.shares(n) {
-		users = append(users, "the client")
-	}
-	return limitIf(true, CPU, n.name, "the CPU of %s: %s of %s busy", wording.Join(users, "and"),
-		percent(n.busy), cores(n.cores))
+	users, _ := u.usersOf(n.cpuUse)
+	return limitIf(true, CPU, n.name, "the CPU of %s: %s of %s busy", users, percent(n.busy), cores(n.cores))
+}
+
+func (u use) missingCounters() Limit {
+	return limitIf(len(u.nodes) == 0 || u.unknown != "", Unknown, "", "unknown: %s",
+		cmp.Or(u.unknown, "it is not the client's CPU"))
 }
 
 func (u use) shard() Limit {
@@ -197,14 +216,13 @@ func (u use) disk() Limit {
 }
 
 // connection applies if a process has idle cores, and uses more outside its shards than one connection's goroutines can
-// get. Go does not count the time of a goroutine.
+// get. That proves nothing, because Go does not count the time of a goroutine.
 func (u use) connection() Limit {
+	const text = "unknown: it may be one connection of %s, which needs %.1f cores"
 	n := u.most(func(n nodeUse) float64 { return n.used - n.shards })
 	return cmp.Or(
-		limitIf(n.used-n.shards >= connectionCores, Connection, n.name, "one connection of %s: it needs %.1f cores", n.name,
-			n.used-n.shards),
-		limitIf(u.client.used >= connectionCores, Connection, "", "one connection of the client: it needs %.1f cores",
-			u.client.used),
+		limitIf(n.used-n.shards >= connectionCores, Unknown, n.name, text, n.name, n.used-n.shards),
+		limitIf(u.client.used >= connectionCores, Unknown, "", text, "the client", u.client.used),
 	)
 }
 
@@ -229,7 +247,9 @@ func (u use) network() Limit {
 	peer := u.most(func(n nodeUse) float64 { return n.peerTrip })
 	client := u.most(func(n nodeUse) float64 { return n.clientTrip })
 	commit := u.most(func(n nodeUse) float64 { return n.commit }).commit
-	idle := max(u.client.used, u.most(func(n nodeUse) float64 { return n.used }).used) < idleCores
+	used := max(u.client.used, u.most(func(n nodeUse) float64 { return n.used }).used)
+	flush := u.most(func(n nodeUse) float64 { return n.flush }).flush
+	idle := used < idleCores && 2*flush < latencyShare*u.latency()
 	longest, share := u.trips()
 	applies := idle || longest >= longTrip || share >= 2*latencyShare
 	rate := u.result.Rate() * float64(u.spec.Bytes) / 1e6

@@ -24,22 +24,56 @@ func unsaturated() use {
 	return u
 }
 
+// use lets the process itself keep its cores busy.
+func (c *cpuUse) use(share float64) {
+	c.busy = share
+	c.used = share * float64(c.cores)
+}
+
+// crowd puts all processes on two cores that other programs keep busy, which makes round trips long.
+func crowd(u *use) {
+	u.client = cpuUse{machine: "one", cores: 2, used: 0.2, busy: 1}
+	for i := range u.nodes {
+		u.nodes[i].cpuUse = u.client
+		u.nodes[i].peerTrip = 0.015
+	}
+}
+
 func TestLimit(t *testing.T) {
 	for text, c := range map[string]struct {
 		change func(*use)
 		kind   LimitKind
 	}{
-		"nothing is fully used with 256": {func(*use) {}, Client},
-		"the client: only 1 in flight":   {func(u *use) { u.spec.InFlight = 1 }, Client},
-		"the client's CPU":               {func(u *use) { u.client.busy = 0.99 }, Client},
-		"the client: it is paused":       {func(u *use) { u.clientPaused = 0.5 }, Client},
-		"the CPU of n2: 97 % of 16":      {func(u *use) { u.nodes[1].busy = 0.97 }, CPU},
-		"the CPU of n3: it uses up":      {func(u *use) { u.nodes[2].throttled = 0.9 }, CPU},
-		"one shard of n1":                {func(u *use) { u.nodes[0].busiestShard = 0.98 }, Shard},
-		"one connection of n2":           {func(u *use) { u.nodes[1].used = 2.5 }, Connection},
-		"the network between the nodes":  {func(u *use) { u.nodes[0].peerTrip = 0.0015 }, Network},
-		"none: it keeps up":              {func(u *use) { u.spec.Rate = 100_000 }, None},
-		"unknown: node n3":               {func(u *use) { u.unknown = "node n3 gave no counters" }, Unknown},
+		"no part is fully used":         {func(*use) {}, Unknown},
+		"the client: only 1 in flight":  {func(u *use) { u.spec.InFlight = 1 }, Client},
+		"the client's CPU":              {func(u *use) { u.client.use(0.99) }, Client},
+		"the client: it is paused":      {func(u *use) { u.clientPaused = 0.5 }, Client},
+		"the CPU of n2: 97 % of 16":     {func(u *use) { u.nodes[1].use(0.97) }, CPU},
+		"the CPU of n3: it uses up":     {func(u *use) { u.nodes[2].throttled = 0.9 }, CPU},
+		"one shard of n1":               {func(u *use) { u.nodes[0].busiestShard = 0.98 }, Shard},
+		"one connection of n2":          {func(u *use) { u.nodes[1].used = 2.5 }, Unknown},
+		"the network between the nodes": {func(u *use) { u.nodes[0].peerTrip = 0.0015 }, Network},
+		"none: it keeps up":             {func(u *use) { u.spec.Rate = 100_000 }, None},
+		"unknown: node n3":              {func(u *use) { u.unknown = "node n3 gave no counters" }, Unknown},
+
+		"busy host: other programs use 60 % of the 2 cores of n1, n2, n3 and the client": {crowd, Unknown},
+
+		"92 % of the 16 cores of n2": {func(u *use) { u.nodes[1].busy = 0.995 }, Unknown},
+		"busy host: other programs or the broker": {func(u *use) {
+			crowd(u)
+			u.nodes = nil
+		}, Unknown},
+		"the client: its rate limit on n1": {func(u *use) {
+			crowd(u)
+			u.nodes[0].rateLimited = 0.9
+		}, Client},
+		"unknown: no part": {func(u *use) { // all processes are idle, but flushes explain the latency
+			u.client.used = 0.1
+			for i := range u.nodes {
+				u.nodes[i].used = 0.1
+				u.nodes[i].flush = 0.001
+			}
+		}, Unknown},
 		"the disk of n3": {func(u *use) {
 			u.nodes[2].flushing = 0.99
 			u.nodes[2].flush = 0.001

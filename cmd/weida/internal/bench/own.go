@@ -33,7 +33,7 @@ func (b *own) describe() Broker {
 	case b.want.Replicas == 1:
 		confirm = fmt.Sprintf("the leader has %s the message, and it is committed", state)
 	}
-	return Broker{Name: "weida", Confirm: fmt.Sprintf("%s (%v)", confirm, b.want)}
+	return Broker{Name: "weida", Replicas: b.replicas, Confirm: fmt.Sprintf("%s (%v)", confirm, b.want)}
 }
 
 // prepare replaces the queues if they take half of the bound. A purge would free their space only some seconds later.

@@ -30,10 +30,11 @@ type Report struct {
 
 // Broker describes a cluster that was measured.
 type Broker struct {
-	Name    string `json:"name"`
-	Version string `json:"version,omitempty"`
-	Confirm string `json:"confirm"`           // what its confirm means
-	Failure string `json:"failure,omitempty"` // why a rival has left the sweep
+	Name     string `json:"name"`
+	Version  string `json:"version,omitempty"`
+	Replicas int    `json:"replicas,omitempty"` // 0 if a rival does not tell them
+	Confirm  string `json:"confirm"`            // what its confirm means
+	Failure  string `json:"failure,omitempty"`  // why a rival has left the sweep
 }
 
 // Load is what a point sends.
@@ -161,11 +162,15 @@ func (r *Report) RivalFailure() (err error) {
 // SVG draws the rates.
 func (r *Report) SVG() []byte {
 	image := plot.Image{
-		Title:  fmt.Sprintf("Throughput with %s", wording.Amount(uint64(r.Replicas), "replica")),
+		Title:  "Throughput",
 		Footer: fmt.Sprintf("Medians of %s; bars show the range.", wording.Amount(uint64(r.Runs), "run")),
 	}
 	for i, b := range r.Brokers {
-		style := plot.Broker{Name: b.Name, Label: cmp.Or(b.Version, "weida, "+r.Want), Colour: i}
+		replicas := wording.Amount(uint64(cmp.Or(b.Replicas, r.Replicas)), "replica")
+		if b.Replicas == 0 {
+			replicas = "up to " + replicas
+		}
+		style := plot.Broker{Name: b.Name, Label: cmp.Or(b.Version, "weida, "+r.Want) + ", " + replicas, Colour: i}
 		image.Brokers = append(image.Brokers, style)
 	}
 	for _, consume := range []bool{false, true} {

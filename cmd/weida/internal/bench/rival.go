@@ -83,16 +83,20 @@ type rabbitMQ struct {
 	*scratch.Run
 	urls     []string
 	version  string
-	replicas int
+	replicas int // that it is asked for
+	members  int // that its queues have got, or 0 if that is not known
 	keep     time.Duration
 	driver   *amqpload.Driver // of the last pass, or nil
 }
 
 func (b *rabbitMQ) describe() Broker {
+	members := fmt.Sprintf("%d, or one on each node of a smaller cluster", b.replicas)
+	if b.members > 0 {
+		members = fmt.Sprint(b.members)
+	}
 	return Broker{
-		Name: "rabbitmq", Version: b.version,
-		Confirm: fmt.Sprintf("a majority of the quorum queue's members has flushed the message; it has %d, or one on each "+
-			"node of a smaller cluster", b.replicas),
+		Name: "rabbitmq", Version: b.version, Replicas: b.members,
+		Confirm: "a majority of the quorum queue's members has flushed the message; it has " + members,
 	}
 }
 
@@ -108,11 +112,20 @@ func (b *rabbitMQ) prepare(ctx context.Context, count int, bound int64) (_ load.
 	}
 	arguments := amqpload.Quorum(b.replicas)
 	arguments["x-expires"] = b.keep.Milliseconds()
+	// These win over a policy, which could send the messages to a user's queue. No queue has that name.
+	arguments["x-dead-letter-exchange"] = ""
+	arguments["x-dead-letter-routing-key"] = b.Prefix + "nowhere"
 	if len(b.urls) < b.replicas {
 		arguments["x-queue-leader-locator"] = "balanced"
 	}
 	b.Progress.Show("creating %d queues on RabbitMQ", count)
-	return b.driver, bound / 2, b.driver.Declare(arguments, ctx.Err)
+	if err := b.driver.Declare(arguments, ctx.Err); err != nil {
+		return nil, 0, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, usageTimeout)
+	defer cancel()
+	b.members = amqpload.Members(ctx, b.urls[0], queues[0].Name)
+	return b.driver, bound / 2, nil
 }
 
 // remove connects again, because a pass that has failed ends its connections.
@@ -141,14 +154,12 @@ type jetStream struct {
 }
 
 func connectJetStream(ctx context.Context, in *run, urls []string, keep time.Duration) (*jetStream, error) {
-	b := &jetStream{Run: in.Run, driver: natsload.Driver{Replicas: 1, Patience: rivalPatience}, keep: keep}
+	b := &jetStream{Run: in.Run, keep: keep}
+	b.driver = natsload.Driver{Replicas: in.options.Replicas, Patience: rivalPatience}
 	for i, u := range urls {
 		if err := b.driver.Connect(u); err != nil {
 			return nil, fmt.Errorf("connect to node %d: %w", i+1, err)
 		}
-	}
-	if b.driver.Clustered() {
-		b.driver.Replicas = in.options.Replicas
 	}
 	return b, b.removeLeftovers(ctx)
 }
@@ -182,7 +193,7 @@ func (b *jetStream) describe() Broker {
 		who = "the only replica"
 	}
 	return Broker{
-		Name: "jetstream", Version: b.driver.Version(),
+		Name: "jetstream", Version: b.driver.Version(), Replicas: b.driver.Replicas,
 		Confirm: who + " has written the message; it is flushed only with sync_interval: always, which is not the default " +
 			"and which a client cannot see",
 	}
@@ -192,7 +203,13 @@ func (b *jetStream) prepare(ctx context.Context, count int, bound int64) (load.C
 	b.remove(ctx)
 	b.driver.Streams = queueNames(b.Prefix, count)
 	b.Progress.Show("creating %d streams on JetStream", count)
-	return &b.driver, bound / 2, b.driver.Create(ctx, jetstream.StreamConfig{MaxAge: b.keep}, ctx.Err)
+	config := jetstream.StreamConfig{MaxAge: b.keep}
+	err := b.driver.Create(ctx, config, ctx.Err)
+	if errors.Is(err, natsload.ErrNotClustered) {
+		b.driver.Replicas = 1
+		err = b.driver.Create(ctx, config, ctx.Err)
+	}
+	return &b.driver, bound / 2, err
 }
 
 func (b *jetStream) remove(ctx context.Context) {

@@ -39,6 +39,7 @@ const (
 type Run struct {
 	Admin    *adminclient.Client
 	Client   *client.Client
+	Key      string // the name of the client
 	Members  []status.MemberAddress
 	Drained  string // a node that is left out of Members although it runs in the cluster, or ""
 	Progress *terminal.Progress
@@ -46,6 +47,7 @@ type Run struct {
 	Prefix string
 
 	tool    string
+	isAdmin bool
 	release context.CancelFunc // ends the consumer of Hold
 }
 
@@ -91,6 +93,8 @@ func (r *Run) checkRights(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	r.Key = me.Name
+	r.isAdmin = access.Principal{Role: endpoint.Role(me.Role)}.IsAdmin()
 	who := access.Principal{Role: endpoint.RoleClient, Permissions: access.Permissions(me.Permissions)}
 	var missing []string
 	for _, action := range []access.Action{access.Publish, access.Consume, access.Admin} {
@@ -176,7 +180,8 @@ func (r *Run) Hold() {
 	}()
 }
 
-// Create creates queues, whose names begin with Prefix, and waits until all queues of the run serve.
+// Create creates queues, whose names begin with Prefix, and waits until all queues of the run serve. It fails if
+// a policy would send their messages to a user's queue. Only an admin's queues can be exempt from policies.
 func (r *Run) Create(ctx context.Context, specs map[string]control.QueueSpec) error {
 	names := slices.Sorted(maps.Keys(specs))
 	err := load.ForEach(len(names), adminclient.ParallelMax, func(i int) error {
@@ -184,9 +189,14 @@ func (r *Run) Create(ctx context.Context, specs map[string]control.QueueSpec) er
 			return context.Cause(ctx)
 		}
 		r.Progress.Show("creating queues: %d of %d", i, len(names))
-		manifest := adminclient.NewManifest(control.KindQueue, names[i], specs[names[i]])
+		spec := specs[names[i]]
+		spec.Policies = control.PolicyRecord{Exempt: r.isAdmin}.String()
+		manifest := adminclient.NewManifest(control.KindQueue, names[i], spec)
 		// A request that is cut off could create its queue after Remove has listed them.
-		_, err := r.Admin.Create(context.WithoutCancel(ctx), manifest, adminclient.ChangeOptions{})
+		created, err := r.Admin.Create(context.WithoutCancel(ctx), manifest, adminclient.ChangeOptions{})
+		if err == nil && makesDeadLetters(&adminclient.As[control.Queue](created).Spec.Delivery) {
+			return r.RefusePolicy("sends messages of the queue " + names[i] + " to a dead-letter exchange")
+		}
 		return err
 	})
 	if err != nil {
@@ -195,6 +205,17 @@ func (r *Run) Create(ctx context.Context, specs map[string]control.QueueSpec) er
 	return r.await(ctx, r.Prefix, "does not serve", func(q status.Queue) bool {
 		return q.Status.Phase == control.Pending || q.Live == nil
 	})
+}
+
+// makesDeadLetters reports whether a queue passes on messages that nobody has rejected.
+func makesDeadLetters(d *control.DeliveryPolicy) bool {
+	return d.KeepsDeadLetters() && (d.TTL > 0 || d.TTLZero || d.MaxAttempts == 1 || (d.HasMaxLength() && !d.RejectPublish))
+}
+
+// RefusePolicy returns the error about what a policy does to the run.
+func (r *Run) RefusePolicy(effect string) error {
+	return exit.Errorf(exit.Refused, "a policy %s; no message was sent to it; use an admin's key, or leave the names %s* "+
+		"out of the policy's pattern; `%s get definitions` lists the policies", effect, toolPrefix(r.tool), wording.Self())
 }
 
 // List returns the run's queues, and the registry's version.

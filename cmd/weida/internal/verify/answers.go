@@ -15,6 +15,9 @@ type answers struct {
 	open     map[uint64]string // the node of each unanswered publish, by its ref
 	flushing map[moment]bool   // the node has confirmed a flush of its own disk
 	codes    map[wire.Code]int // of the messages without evidence
+
+	loadEnded  bool
+	unanswered int // at the end of the load; the run itself has ended their connections
 }
 
 // moment is the time of a node between a poll and the next one.
@@ -39,9 +42,12 @@ func (a *answers) add(e history.Event) {
 	case *history.Publish:
 		a.open[e.Ref] = a.nodes[e.UID]
 	case *history.Answer:
-		if e.Evidence.IsZero() {
+		switch {
+		case e.Evidence.IsZero() && a.loadEnded && e.Code == wire.ConnectionLost:
+			a.unanswered++
+		case e.Evidence.IsZero():
 			a.codes[e.Code]++
-		} else if e.Evidence.Persistence == wire.Flushed {
+		case e.Evidence.Persistence == wire.Flushed:
 			a.flushing[moment{a.open[e.Ref], a.polls}] = true
 		}
 		delete(a.open, e.Ref)
@@ -56,6 +62,7 @@ func (a *answers) testsFlushes(f Fault) bool {
 }
 
 func (a *answers) unconfirmed() (u Unconfirmed) {
+	u = Unconfirmed{Count: a.unanswered, Unanswered: a.unanswered}
 	most := 0
 	for _, code := range slices.Sorted(maps.Keys(a.codes)) {
 		u.Count += a.codes[code]

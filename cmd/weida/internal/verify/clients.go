@@ -1,11 +1,11 @@
 package verify
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -48,10 +48,43 @@ func (r *run) messagesMax() int64 {
 	return r.options.MaxBytes / max(2*int64(r.options.Size+storedCost), recordedCost)
 }
 
-// fitRate gives the run its default rate. It refuses a rate that leaves the user no time for a fault.
-func (r *run) fitRate() error {
+// keyRate returns the messages a second that the limits of the run's key allow, and names the lower of them.
+func (r *run) keyRate(ctx context.Context) (rate float64, limit string, _ error) {
+	uses, err := r.Admin.ClientUses(ctx, r.Key)
+	if err != nil || len(uses.Items) == 0 {
+		return math.Inf(1), "", err
+	}
+	l := uses.Items[0].Limits
+	messages, byBytes := float64(l.MessagesPerSecond), float64(l.BytesPerSecond)/float64(r.options.Size)
+	switch {
+	case byBytes > 0 && (messages == 0 || byBytes < messages):
+		return byBytes, wording.Size(l.BytesPerSecond) + " a second", nil
+	case messages > 0:
+		return messages, wording.Amount(l.MessagesPerSecond, "message") + " a second", nil
+	}
+	return math.Inf(1), "", nil
+}
+
+// fitRate gives the run its default rate. It refuses a rate that leaves the user no time for a fault. It also refuses
+// one above the limit of the key, whose messages would still be unanswered at the end.
+func (r *run) fitRate(ctx context.Context) error {
 	o, most := &r.options, float64(r.messagesMax())
-	o.Rate = cmp.Or(o.Rate, int(min(max(most/o.Duration.Seconds(), 1), rateDefault)))
+	allowed, limit, err := r.keyRate(ctx)
+	if err != nil {
+		return err
+	}
+	if float64(max(o.Rate, 1)) > allowed {
+		return exit.Errorf(exit.Refused, "the key %s is limited to %s; nothing was sent; lower --rate or --size, or raise "+
+			"the limit with `%s client limit`", wording.Visible(r.Key), limit, wording.Self())
+	}
+	if o.Rate == 0 {
+		wanted := min(max(most/o.Duration.Seconds(), 1), rateDefault)
+		allowed = max(allowed/2, 1) // the rest is for the messages that a fault has held back
+		if wanted > allowed {
+			r.Progress.Say("the key %s is limited to %s", r.Key, limit)
+		}
+		o.Rate = int(min(wanted, allowed))
+	}
 	lower := "--size"
 	if most >= messagesMin {
 		lower += " or --rate"
@@ -104,6 +137,7 @@ func (r *run) load(ctx context.Context) {
 			c.stop(errBound)
 		}
 	}
+	r.record.add(note{LoadEnd: true})
 	running.Wait()
 	if errors.Is(context.Cause(loading), errBound) {
 		r.Progress.Say("the load has ended early: %v", errBound)

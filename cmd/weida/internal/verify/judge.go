@@ -48,6 +48,7 @@ func judge(path string, obstacles []string) (*Report, error) {
 	j.answers = newAnswers(j.plan)
 	faults := j.faults.events()
 	afterPoll := func(n *note) {
+		j.answers.loadEnded = j.answers.loadEnded || n.LoadEnd
 		if n.Poll == nil {
 			return
 		}

@@ -5,10 +5,8 @@ import (
 	"strings"
 
 	"weida/broker/api/status"
-	"weida/broker/api/wording"
 	"weida/broker/control"
 	"weida/broker/wire"
-	"weida/cmd/weida/internal/exit"
 	"weida/cmd/weida/internal/scratch"
 	"weida/internal/lists"
 	"weida/raftstore"
@@ -102,9 +100,7 @@ func (p *plan) create(ctx context.Context, c *scratch.Run) error {
 	for i := range p.Queues {
 		q := lists.First(created, func(q status.Queue) bool { return q.Metadata.Name == p.Queues[i].Name })
 		if drops(q.Spec) {
-			return exit.Errorf(exit.Refused, "a policy lets the queue %s drop messages, which would look like a loss; nothing "+
-				"was sent; leave the names weida-verify-* out of its pattern; `%s get definitions` lists the policies",
-				q.Metadata.Name, wording.Self())
+			return c.RefusePolicy("lets the queue " + q.Metadata.Name + " drop messages, which would look like a loss")
 		}
 		p.Queues[i].UID = q.Metadata.UID
 		p.Queues[i].Created = q.Metadata.CreationTimestamp
@@ -115,5 +111,5 @@ func (p *plan) create(ctx context.Context, c *scratch.Run) error {
 // drops reports whether a queue removes messages that nobody has consumed.
 func drops(s control.QueueSpec) bool {
 	d := s.Delivery
-	return d.TTL > 0 || d.MaxLength > 0 || d.MaxLengthBytes > 0 || d.MaxAttempts > 0 || s.Lifetime != control.Lifetime{}
+	return d.TTL > 0 || d.TTLZero || d.HasMaxLength() || d.MaxAttempts > 0 || s.Lifetime != control.Lifetime{}
 }

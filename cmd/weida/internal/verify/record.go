@@ -38,7 +38,9 @@ type note struct {
 	Refused *remark `json:"refused,omitempty"`
 	// Taken counts the messages that have left a queue, also by the run's own settles.
 	Taken *remark `json:"taken,omitempty"`
-	End   bool    `json:"end,omitempty"` // no later audit could change the verdict
+	// LoadEnd says that the clients only wait for their last answers from here on.
+	LoadEnd bool `json:"loadEnd,omitempty"`
+	End     bool `json:"end,omitempty"` // no later audit could change the verdict
 }
 
 // remark is a fact about a queue.

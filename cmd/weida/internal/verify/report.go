@@ -47,7 +47,9 @@ type Level struct {
 // Unconfirmed counts the messages that got no evidence, so nothing was promised for them.
 type Unconfirmed struct {
 	Count int       `json:"count"`
-	Code  wire.Code `json:"code,omitempty"` // the most frequent
+	Code  wire.Code `json:"code,omitempty"` // the most frequent among those that are not Unanswered
+	// Unanswered counts those of them that still waited when the load ended.
+	Unanswered int `json:"unanswered,omitempty"`
 }
 
 // Forgetful is a node that has returned without something that it had flushed.
@@ -98,9 +100,13 @@ func (r *Report) Text() string {
 	}
 	_ = table.Flush() // a strings.Builder cannot fail
 	b.WriteString("\n")
-	if u := r.Unconfirmed; u.Count > 0 {
+	if n := r.Unconfirmed.Unanswered; n > 0 {
+		fmt.Fprintf(&b, "%s had no answer yet when the load ended; the record does not tell why.\n",
+			wording.Amount(uint64(n), "message"))
+	}
+	if u := r.Unconfirmed; u.Count > u.Unanswered {
 		fmt.Fprintf(&b, "%s got no confirm; the most frequent cause is %v [E%[2]d].\n",
-			wording.Amount(uint64(u.Count), "message"), u.Code)
+			wording.Amount(uint64(u.Count-u.Unanswered), "message"), u.Code)
 	}
 	for _, f := range r.Forgetful {
 		fmt.Fprintf(&b, "node %s has returned without data that it had flushed: %s\n", f.Node, f.What)

@@ -108,7 +108,7 @@ func (r *run) prepare(ctx context.Context) error {
 		return err
 	}
 	r.options.MaxBytes = r.Bound(ctx, r.options.MaxBytes)
-	if err := r.fitRate(); err != nil {
+	if err := r.fitRate(ctx); err != nil {
 		return err
 	}
 	if err := r.Begin(ctx); err != nil {
