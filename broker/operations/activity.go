@@ -2,10 +2,12 @@ package operations
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"weida/broker/api/status"
 	"weida/broker/control"
+	"weida/broker/control/feature"
 	"weida/broker/operations/activity"
 	"weida/broker/operations/dormantparts"
 	"weida/broker/queue"
@@ -25,7 +27,7 @@ func (o *Node) recordActivity(ctx context.Context) {
 				led[uint64(q.ID())] = activityCounts(q.Counts())
 			}
 		}
-		o.activity.Record(at, led, dormantActivity(parts, o.sharedLinks()), o.c.Latency.Histograms())
+		o.activity.Record(at, o.servingQueues(), led, dormantActivity(parts, o.sharedLinks()), o.c.Latency.Histograms())
 		next := at.Round(activity.Step).Add(activity.Step)
 		if !wait.Sleep(ctx, min(next.Sub(o.commonTime()), 2*activity.Step)) {
 			return
@@ -33,8 +35,22 @@ func (o *Node) recordActivity(ctx context.Context) {
 	}
 }
 
+// servingQueues counts the queues that should have a leader.
+func (o *Node) servingQueues() (count uint64) {
+	o.ReadState(func(s *control.State) {
+		s.QueuesWhere(func(q *control.Queue) bool {
+			if q.Status.Phase == control.Ready || q.Status.Phase == control.Degraded {
+				count++
+			}
+			return false // no copy is needed
+		})
+	})
+	return count
+}
+
 func dormantActivity(parts dormantparts.Parts, links dormantparts.Links) activity.Dormant {
-	return activity.Dormant{Depth: parts.Messages(links), Find: func(uid uint64) (activity.Counts, bool) {
+	queues, depth := parts.Totals(links)
+	return activity.Dormant{Queues: queues, Depth: depth, Find: func(uid uint64) (activity.Counts, bool) {
 		part, r := parts.Find(uid)
 		if r == nil || !links.Answers(part.Members, r) {
 			return activity.Counts{}, false
@@ -64,5 +80,11 @@ func (o *Node) Activity(ctx context.Context, q status.ActivityQuery) status.Acti
 	for i, points := range answers {
 		byNode[members[i].Metadata.Name] = points
 	}
-	return activity.Merge(byNode, o.commonTime())
+	a := activity.Merge(byNode, o.commonTime())
+	var version uint32
+	o.ReadState(func(s *control.State) { version = s.ClusterVersion() })
+	if version >= feature.CountedQueues { // a sum that lacks a queue would be too low
+		a.Points = slices.DeleteFunc(a.Points, func(p status.ActivityPoint) bool { return p.Counted < p.Serving })
+	}
+	return a
 }

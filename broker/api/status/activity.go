@@ -3,7 +3,8 @@ package status
 // Activity is the response of GET /v1/activity: the recent load of a cluster or of one queue.
 type Activity struct {
 	Points []ActivityPoint `json:"points"` // the oldest first
-	// Incomplete names the nodes that do not answer, or that started later than others. Some points lack their queues.
+	// Incomplete names the nodes that do not answer, or that started later than others. The times at which they led
+	// a queue have no points.
 	Incomplete []string `json:"incomplete"`
 }
 
@@ -16,6 +17,9 @@ type ActivityPoint struct {
 	Rates      Rates   `json:"rates"`
 	// Latency has the publishes of the interval by their level of evidence. Only the whole cluster has it.
 	Latency map[string]Histogram `json:"latency,omitempty"`
+	// Counted is the number of queues that the nodes have sampled, and Serving the number that should have had a leader.
+	Counted uint64 `json:"counted,omitempty"`
+	Serving uint64 `json:"serving,omitempty"`
 }
 
 // ActivityQuery selects the queues whose loads an Activity adds up.

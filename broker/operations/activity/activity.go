@@ -42,12 +42,13 @@ func (l *load) add(other load) {
 }
 
 type sample struct {
-	at      time.Time
-	seconds float64 // since the sample before
-	total   load
-	queues  []load // by uid; without those that are dormant, or empty and idle
-	trimmed bool   // queues has been dropped
-	latency map[string]status.Histogram
+	at               time.Time
+	seconds          float64 // since the sample before
+	total            load
+	counted, serving uint64 // as in status.ActivityPoint
+	queues           []load // by uid; without those that are dormant, or empty and idle
+	trimmed          bool   // queues has been dropped
+	latency          map[string]status.Histogram
 }
 
 // tracked is a queue's counts in the latest sample.
@@ -68,14 +69,16 @@ type Recorder struct {
 }
 
 // Record adds a sample of the open queues that the node leads, by uid, of its dormant ones, and of its histograms of
-// latency since its start.
+// latency since its start. serving is the number of queues that all nodes together should have.
 func (r *Recorder) Record(
-	at time.Time, queues map[uint64]Counts, dormant Dormant, latency map[string]status.Histogram,
+	at time.Time, serving uint64, queues map[uint64]Counts, dormant Dormant, latency map[string]status.Histogram,
 ) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	s := sample{at: at, seconds: at.Sub(r.at).Seconds(), latency: increase(r.latency, latency)}
 	s.total.depth = dormant.Depth
+	s.counted = uint64(len(queues)) + dormant.Queues
+	s.serving = serving
 	now := make(map[uint64]tracked, len(queues))
 	for uid, k := range queues {
 		l, progress := load{uid: uid, depth: k.Depth, unsettled: k.Unsettled}, at
@@ -175,8 +178,12 @@ func (r *Recorder) Points(q status.ActivityQuery) (points []status.ActivityPoint
 				}
 			}
 		}
+		if len(q.Queues) == 1 && s.total != (load{}) { // this node has had the queue, so no other matters
+			s.counted = s.serving
+		}
 		points = append(points, status.ActivityPoint{
 			At: s.at.UnixMilli(), Depth: s.total.depth, Unsettled: s.total.unsettled, Latency: s.latency,
+			Counted: s.counted, Serving: s.serving,
 			Rates: status.Rates{In: float64(s.total.in) / s.seconds, Out: float64(s.total.out) / s.seconds},
 		})
 	}
@@ -219,6 +226,8 @@ func Merge(nodes map[string][]status.ActivityPoint, now time.Time) status.Activi
 // sum may change the histograms of a, and not those of b.
 func sum(a, b status.ActivityPoint) status.ActivityPoint {
 	a.Depth, a.Unsettled = a.Depth+b.Depth, a.Unsettled+b.Unsettled
+	a.Counted += b.Counted
+	a.Serving = max(a.Serving, b.Serving)
 	a.Rates = status.Rates{In: a.Rates.In + b.Rates.In, Out: a.Rates.Out + b.Rates.Out}
 	for level, h := range b.Latency {
 		if a.Latency == nil {

@@ -20,13 +20,13 @@ func TestRecorderKeepsAnHourAndBoundsItsMemory(t *testing.T) {
 	}
 	const hour = int(kept / Step)
 	for step := range hour + 10 {
-		r.Record(at(step), queues, Dormant{}, nil)
+		r.Record(at(step), 0, queues, Dormant{}, nil)
 	}
 	all, one := r.Points(status.ActivityQuery{All: true}), r.Points(status.ActivityQuery{Queues: []uint64{7}})
 	if len(all) != hour+1 || all[0].Depth != 400 || len(one) != loadsMax/400 || one[0].Depth != 1 {
 		t.Errorf("there are %d points of all queues, and %d of one", len(all), len(one))
 	}
-	r.Record(at(0), queues, Dormant{}, nil)
+	r.Record(at(0), 0, queues, Dormant{}, nil)
 	if points := r.Points(status.ActivityQuery{All: true}); len(points) != 0 {
 		t.Errorf("%d points are left after the clock was set back", len(points))
 	}
@@ -58,9 +58,9 @@ func TestDormantQueuesKeepTheirDepth(t *testing.T) {
 	for step, depth := range []uint64{5, 5, 5, 5, 7, 7} {
 		k := Counts{In: depth, Depth: depth}
 		if step < 2 || step == 4 {
-			r.Record(at(step), map[uint64]Counts{7: k}, Dormant{}, nil)
+			r.Record(at(step), 0, map[uint64]Counts{7: k}, Dormant{}, nil)
 		} else {
-			r.Record(at(step), nil, Dormant{depth, func(uid uint64) (Counts, bool) { return k, uid == 7 }}, nil)
+			r.Record(at(step), 0, nil, Dormant{1, depth, func(uid uint64) (Counts, bool) { return k, uid == 7 }}, nil)
 		}
 	}
 	for _, q := range []status.ActivityQuery{{All: true}, {Queues: []uint64{7}}} {

@@ -25,8 +25,10 @@ type Part struct {
 	Members  []uint64                // the numbers of those nodes, in order; empty for owners
 	Replicas []status.DormantReplica // by uid
 	Digest   uint64                  // covers all but the values of the counts, which follow from the log
-	messages map[uint64]uint64       // in its queues, by the node that has led them last
+	totals   map[uint64]totals       // of its queues that have counts, by the node that has led them last
 }
+
+type totals struct{ queues, messages uint64 }
 
 // Parts is the state of an Index at one moment. It never changes.
 type Parts struct {
@@ -104,13 +106,14 @@ func (p *Part) with(changes []dormant.Change) *Part {
 }
 
 func newPart(members []uint64, list []status.DormantReplica) *Part {
-	next := &Part{Members: members, Replicas: list, messages: make(map[uint64]uint64)}
+	next := &Part{Members: members, Replicas: list, totals: make(map[uint64]totals)}
 	for _, r := range list {
 		next.Digest = digestOf(next.Digest, r.UID, r.Term, r.Written, r.Leader)
 		if r.Live == nil {
 			next.Digest++
-		} else if n := r.Live.Present(); n > 0 {
-			next.messages[r.Leader] += n
+		} else {
+			t := next.totals[r.Leader]
+			next.totals[r.Leader] = totals{t.queues + 1, t.messages + r.Live.Present()}
 		}
 	}
 	return next
@@ -175,16 +178,17 @@ func (l Links) Answers(members []uint64, r *status.DormantReplica) bool {
 	return r.Live != nil && l.Answerer(members, r.Leader) == l.Self
 }
 
-// Messages counts those in the queues for which a node answers.
-func (p Parts) Messages(links Links) (sum uint64) {
+// Totals counts the queues for which a node answers, and their messages.
+func (p Parts) Totals(links Links) (queues, messages uint64) {
 	for _, part := range p.List {
-		for leader, n := range part.messages {
+		for leader, t := range part.totals {
 			if links.Answerer(part.Members, leader) == links.Self {
-				sum += n
+				queues += t.queues
+				messages += t.messages
 			}
 		}
 	}
-	return sum
+	return queues, messages
 }
 
 // Only returns parts for a request and its reply, with one of the replicas in each. Find finds nothing in them.

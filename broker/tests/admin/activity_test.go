@@ -6,11 +6,13 @@ import (
 	"testing"
 	"time"
 
+	"weida/broker"
 	"weida/broker/api/status"
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/operations/activity"
 	"weida/broker/tests/internal/rig"
+	"weida/broker/tests/testhook"
 	"weida/broker/wire"
 	"weida/fuzz/testbed/inprocess"
 	"weida/fuzz/testbed/virtual"
@@ -62,5 +64,45 @@ func TestActivityIsRecordedAndAStalledQueueIsNamed(t *testing.T) {
 			}
 			break
 		}
+	})
+}
+
+// A time at which the leader of a queue has recorded nothing has no point, also after that node is back.
+func TestActivityHasAGapWhereAQueueWasNotCounted(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		c := inprocess.Start(t, 3, inprocess.AdminPort, func(c *broker.Config) { testhook.Of(c).DormantFrom = 1 })
+		conn := c.Client()
+		c.MakeQueue("idle", control.QueueSpec{Replicas: 3})
+		c.MakeQueue("jobs", control.QueueSpec{Replicas: 3, Placement: control.PlacementSpec{PreferredLeader: "n2"}})
+		p := c.Producer(conn, "jobs", client.ProducerOptions{Want: wire.Replicated(3, wire.Flushed)})
+		c.Publish(p, client.Message{})
+		c.Check(p.Close(c.Ctx))
+		published := time.Now().Add(activity.Step)
+		check := func(when string, endsNow bool) {
+			for _, path := range []string{"/v1/activity", "/v1/queues/jobs/activity"} {
+				points := rig.GetFrom[status.Activity](c, 0, path).Points
+				for _, p := range points {
+					if p.At > published.UnixMilli() && p.Depth != 1 {
+						t.Fatalf("%s, %s has the point %+v", when, path, p)
+					}
+				}
+				if endsNow && (len(points) == 0 || points[len(points)-1].AgeSeconds > 2*activity.Step.Seconds()) {
+					t.Errorf("%s, %s has no recent point: %+v", when, path, points)
+				}
+			}
+		}
+		time.Sleep(4 * activity.Step)
+		check("at first", true)
+		c.Stop(1)
+		c.Stop(2)
+		time.Sleep(6 * activity.Step)
+		check("without two nodes", false)
+		c.Start(1)
+		c.Start(2)
+		time.Sleep(6 * activity.Step)
+		check("with them again", true)
+		time.Sleep(3 * time.Minute)
+		check("with dormant queues", true)
 	})
 }
