@@ -155,7 +155,7 @@ func (c *console) checkClients() {
 	c.checkClient("billing", control.ClientSpec{Fingerprint: key, Role: control.AdminRole})
 	c.open(clientRow(operator)+action("edit"), "Edit client operator")
 	c.set("spec.role", control.ViewerRole)
-	c.submit("Not saved yet.", "You are logged in as this client")
+	c.submit("Not done yet.", "You are logged in as this client")
 	c.press("#dialog-cancel")
 }
 

@@ -46,10 +46,10 @@ func TestBrowserHistory(t *testing.T) {
 	c.submit("Saved")
 	spec.Compression = control.CompressionS2
 	c.checkSpec(orders, spec)
-	c.shows("#policy", "s2", "History age 48h")
+	c.shows("#policy", "s2", "History age 2d")
 	c.open(action("edit"), "Edit queue")
 	c.set("spec.history.age", "1d")
-	c.submit("Not saved yet.", "Its history beyond the new limits is deleted")
+	c.submit("Not done yet.", "Its history beyond the new limits is deleted")
 	c.checkSpec(orders, spec)
 	c.submit("beyond the new limits is deleted")
 	spec.History.Age /= 2

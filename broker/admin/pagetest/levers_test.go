@@ -115,7 +115,7 @@ func TestBrowserLevers(t *testing.T) {
 	p.visit("#/connections")
 	p.open("#amqp-consumers tbody tr:last-child "+action("close-consumer"), "It holds 1 message.")
 	p.submit("1 message returned.")
-	p.open(`#amqp-connections [data-name="n1/2"]`, "Close the connection n1/2?", "These temporary queues go", "amq.gen-")
+	p.open(`#amqp-connections [data-name="n1/2"]`, "Close the connection n1/2?", "The temporary queue amq.gen-")
 	p.inspect("close-connection")
 	p.submit("Closed the connection. 1 message returned.")
 	c.Until("the connection is closed", second.IsClosed)

@@ -21,7 +21,7 @@ interface ErrorBody {
 
 interface Resource<Spec> {
   kind: string;
-  metadata: { name: string; uid: number; resourceVersion: number; deletionTimestamp?: number };
+  metadata: { name: string; uid: number; resourceVersion: number; deletionTimestamp?: number; drainUntil?: number };
   spec: Spec;
   status: { phase: string; conditions?: { reason: string; message: string }[]; defaults?: TakenDefaults };
   changed?: boolean;
@@ -39,7 +39,7 @@ interface QueueSpec {
   lifetime?: Lifetime; virtualHost?: string; omitDeliveryCount?: boolean; ignoredArguments?: string;
   deleteOnCancel?: boolean;
   acceptedArguments?: string; declaredArguments?: string; policies?: string; priorityLevels?: number;
-  history?: { age?: string; bytes?: number | bigint }; stream?: boolean;
+  history?: { age?: string; bytes?: number | bigint }; stream?: boolean; delays?: boolean;
 }
 interface Lifetime { autoDelete?: boolean; expires?: string; exclusive?: { node: string; connection: number } }
 interface DeliveryPolicy {
@@ -155,7 +155,7 @@ interface ExchangeSpec {
 }
 interface Exchange extends Resource<ExchangeSpec> {
   status: { phase: string; bindings: number; alternateStopped?: string };
-  live?: { delayed?: number; dead?: number; deadLetterTrouble?: string };
+  live?: { in: number; delayed?: number; dead?: number; deadLetterTrouble?: string };
 }
 interface Binding {
   source: string; queue?: string; exchange?: string; key: string; createdBy?: string[]; routes: boolean; why?: string;

@@ -73,7 +73,7 @@ func (c *console) checkCreateQueue() {
 		},
 	})
 	c.shows("#queue-title", orders)
-	c.shows("#policy", "1,000 messages, 512 MiB", "at most 500 for 24h")
+	c.shows("#policy", "1,000 messages, 512MiB", "at most 500 for 1d")
 }
 
 func (c *console) checkEditQueue() {
@@ -100,7 +100,7 @@ func (c *console) checkEditQueue() {
 	c.shows("#policy", "at most 5 Backoff")
 	c.open(action("edit"), "Edit queue")
 	c.set("spec.delivery.deadLetterQueue", "", "spec.delivery.ttl", "1s")
-	c.submit("Not saved yet.", "The end of its dead-letter route")
+	c.submit("Not done yet.", "The end of its dead-letter route")
 	c.assert(`document.activeElement.id === "dialog-note"`) // a second Enter does not consent
 	c.do(chromedp.KeyEvent("\x1b"))
 	c.await(`!` + element("#dialog"))

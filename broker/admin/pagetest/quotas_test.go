@@ -27,7 +27,7 @@ func TestBrowserQuotas(t *testing.T) {
 	p.submit("Refused.", `write "shop/*"`)
 	p.set("spec.match", "shop/*")
 	p.submit("Created " + markup)
-	p.shows("#quotas-list", markup, "1 of 1 100 %", "10.3 KiB of 1.0 MiB")
+	p.shows("#quotas-list", markup, "1 of 1 100 %", "10.3 KiB of 1MiB")
 	p.inspect("quotas")
 	p.open("#quotas "+action("edit"), "Edit")
 	p.set("spec.queues", "10")

@@ -65,7 +65,7 @@ export class Activity {
     this.#depth.fill(points.map(({ at, depth, unsettled }) => ({ at, values: [[depth], [unsettled]] })));
     this.#rates.fill(points.map(({ at, rates }) => ({ at, values: [[rates.in], [rates.out]] })));
     this.#note.hidden = answer.incomplete.length === 0;
-    setText(this.#note, `Earlier points may lack what was led by ${answer.incomplete.join(", ")}.`);
+    setText(this.#note, `Earlier points are missing where a queue was led by ${answer.incomplete.join(", ")}.`);
     return points;
   }
 

@@ -18,7 +18,7 @@ export const limitFields = [
 export const describeLimits = ({ connections, consumers, messagesPerSecond, bytesPerSecond }) => [
   connections && format.counted(connections, "connection"), consumers && format.counted(consumers, "consumer"),
   messagesPerSecond && format.counted(messagesPerSecond, "message") + " a second",
-  bytesPerSecond && format.bytes(bytesPerSecond) + " a second",
+  bytesPerSecond && size.show(bytesPerSecond) + " a second",
 ].filter(Boolean).join(", ");
 
 /** The part of a limit from which its use is marked. */
@@ -28,7 +28,7 @@ const nearLimit = 0.8;
 const against = (field, show = format.count) => (use) => {
   const limit = use.limits[field];
   if (!limit) return show(use[field]);
-  const text = `${show(use[field])} of ${show(limit)}`;
+  const text = `${show(use[field])} of ${field === "bytesPerSecond" ? size.show(limit) : show(limit)}`;
   return use[field] >= nearLimit * limit ? badge(text, "warn") : text;
 };
 

@@ -141,11 +141,13 @@ async function compare() {
     ],
     submit: isAdmin() && items.length > 0 ? "Change " + shown : undefined,
     destroys: true,
+    stated: [...harms].flatMap(([name, texts]) => texts.map((text) => `${name}: ${text}`)),
     async action(dialog) {
       for (; pending.length > 0 && dialog.isOpen; pending.shift()) {
         const { name, updated, resourceVersion } = pending[0];
         dialog.note(el("p.soft", `Changing ${name}…`));
-        const consent = harms.get(name)?.length ? { yes: 1 } : dialog.consent;
+        const now = await harmsOf(queuePath(name), updated), consent = now.length > 0 ? { yes: 1 } : dialog.consent;
+        dialog.require(now.map((text) => `${name}: ${text}`));
         await request("PUT", queuePath(name),
           { query: { defaults: 1, expectedVersion: resourceVersion, ...consent }, body: stringify({ spec: updated }) });
       }

@@ -29,6 +29,7 @@ export class FieldError extends Error {
  * @property {boolean} [destroys] the focus begins on Cancel, so that Enter destroys nothing
  * @property {[string, Action]} [other] a further button
  * @property {string[]} [losses] what the node has said that the action costs; the main button is the consent to it
+ * @property {string[]} [stated] likewise, if the content already says it
  */
 
 /** @type {Dialog | null} */
@@ -41,11 +42,29 @@ export function onChangeMade(action) {
   changeMade = action;
 }
 
+/** Unseen means that an action costs something which the user has not seen. Nothing was changed. */
+class Unseen extends Error {
+  /** @param {string[]} harms */
+  constructor(harms) {
+    super("Nothing was changed, because the change needs another confirmation.");
+    this.harms = harms;
+  }
+}
+
+const counts = /\d+(?= messages?\b)|(?<=of )\d+(?= that)/g;
+
+/** @type {(a: string, b: string) => boolean} */
+const isSameHarm = (a, b) => a.replace(counts, "").replaceAll("messages", "message") ===
+  b.replace(counts, "").replaceAll("messages", "message");
+
 /**
- * withoutCounts removes those numbers from the text of a harm that change all the time in a busy queue.
- * @param {string} text
+ * covers reports whether a harm is one that was seen, with no more messages than then.
+ * @type {(seen: string, harm: string) => boolean}
  */
-export const withoutCounts = (text) => text.replace(/\d+ messages?|of \d+ that/g, "");
+function covers(seen, harm) {
+  const before = seen.match(counts) ?? [];
+  return isSameHarm(seen, harm) && (harm.match(counts) ?? []).every((n, i) => Number(n) <= Number(before[i]));
+}
 
 export const closeDialog = () => shown?.close();
 
@@ -65,10 +84,11 @@ export class Dialog {
   #consents = false;
   /** @type {string[]} the harms that the user has seen */
   #seen = [];
+  #growths = 0; // how often the dialog has asked again only because a count had grown
 
   /** @param {DialogOptions} options */
-  constructor({ title, content, submit, action, destroys, other, losses = [] }) {
-    this.#seen = losses;
+  constructor({ title, content, submit, action, destroys, other, losses = [], stated = [] }) {
+    this.#seen = [...losses, ...stated];
     const cancel = el("button", { id: "dialog-cancel", type: "button" }, submit ? "Cancel" : "Close");
     onPress(cancel, () => this.close());
     if (other) {
@@ -85,7 +105,10 @@ export class Dialog {
       event.preventDefault();
       if (action) this.#run(action);
     });
-    form.addEventListener("input", () => this.#seen = losses); // another value is another change
+    form.addEventListener("input", () => { // another value is another change
+      this.#seen = [...losses, ...stated];
+      this.#growths = 0;
+    });
     // The browser would give the focus to the content, and not to its first field, if the content scrolls.
     const focused = destroys ? cancel : form.querySelector("input, select, textarea");
     focused?.setAttribute("autofocus", "");
@@ -106,6 +129,15 @@ export class Dialog {
    */
   get consent() {
     return this.#consents ? { yes: 1 } : {};
+  }
+
+  /**
+   * require ends the action and asks the user, unless the user has seen these harms.
+   * @param {string[]} harms
+   */
+  require(harms) {
+    const isSeen = this.#growths > 1 ? isSameHarm : covers; // a busy queue would never be what the user has seen
+    if (!harms.every((harm) => this.#seen.some((seen) => isSeen(seen, harm)))) throw new Unseen(harms);
   }
 
   close() {
@@ -138,8 +170,8 @@ export class Dialog {
     try {
       return await action(this);
     } catch (error) {
-      const seen = this.#seen.map(withoutCounts), harms = error instanceof Refusal && error.body.harms;
-      if (!harms || !harms.every(({ text }) => seen.includes(withoutCounts(text)))) throw error;
+      if (!(error instanceof Refusal) || !error.body.harms) throw error;
+      this.require(error.body.harms.map(({ text }) => text));
       this.#consents = true;
       return action(this);
     }
@@ -176,10 +208,12 @@ export class Dialog {
       announce(failureNotice(error));
       return;
     }
-    if (error instanceof Refusal && error.body.harms) {
-      this.#seen = error.body.harms.map(({ text }) => text);
-      this.ask(el("div.notice.warn", el("b", "Not done yet."),
-        el("ul", error.body.harms.map(({ text }) => el("li", sentence(text)))), "Press the button again to confirm."));
+    if (error instanceof Unseen) {
+      if (error.harms.every((harm) => this.#seen.some((seen) => isSameHarm(seen, harm)))) this.#growths++;
+      this.#seen = [...this.#seen, ...error.harms];
+      this.ask(el("div.notice.warn", el("b", "Not done yet."), el("ul", error.harms.map((h) => el("li", sentence(h)))),
+        "Press the button again to confirm.",
+        this.#growths > 1 && " The number keeps growing, so that also covers the messages which arrive until then."));
       return;
     }
     render(this.#note, [...this.#note.childNodes].map((progress) => progress.cloneNode(true)), failureNotice(error));

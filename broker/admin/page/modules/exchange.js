@@ -6,9 +6,10 @@ import { byId, el, onAction, render, setText } from "./dom.js";
 import { bind, deleteExchange, headersOf } from "./exchangeactions.js";
 import * as format from "./format.js";
 import { stringify } from "./json.js";
+import { delayQueuePrefix, MessageList } from "./messages.js";
 import { actionButton, badge, exchangeLink, queueLink } from "./parts.js";
 import * as publish from "./publish.js";
-import { exchangePatterns, mayExchange, patterns, seesCluster, servesMessages } from "./session.js";
+import { exchangePatterns, isAdmin, mayExchange, patterns, seesCluster, servesMessages } from "./session.js";
 
 /**
  * @typedef {object} View
@@ -20,6 +21,7 @@ import { exchangePatterns, mayExchange, patterns, seesCluster, servesMessages } 
 
 const outgoing = new BindingTable(byId("outgoing-card"), "No queue or exchange that you may see is bound.");
 const incoming = new BindingTable(byId("incoming-card"));
+const waitingList = new MessageList(byId("waiting"), "No message waits.");
 const keyInput = byId("route-key", HTMLInputElement);
 const headersInput = byId("route-headers", HTMLTextAreaElement);
 
@@ -44,7 +46,7 @@ export function open(name) {
   incoming.clear();
   keyInput.value = headersInput.value = "";
   render(byId("route-result"));
-  if (name !== null) publish.open("exchange", name);
+  if (name !== null) publish.open("exchange", name, () => waitingList.reload());
 }
 
 /**
@@ -77,12 +79,14 @@ export async function refresh(current) {
 /** @param {Child} why */
 function showAbsent(why) {
   byId("exchange-body").hidden = true;
+  waitingList.open(null);
   for (const id of ["exchange-type", "exchange-actions"]) render(byId(id));
   render(byId("exchange-notices"), why && el("p.notice.warn", why));
 }
 
 /** @type {(view: View, exchange: Exchange) => void} */
 function show(view, exchange) {
+  if (view.exchange?.metadata.uid !== exchange.metadata.uid) waitingList.open(null);
   view.exchange = exchange;
   byId("exchange-body").hidden = false;
   const { type, autoDelete, internal, alternateExchange, ignoredArguments } = exchange.spec;
@@ -98,6 +102,10 @@ function show(view, exchange) {
     exchange.live && el("p", `It holds ${format.counted(waiting, "message")}.`),
     exchange.live?.deadLetterTrouble && el("p.notice.warn", exchange.live.deadLetterTrouble),
     ignoredArguments && el("p.soft", "AMQP arguments without effect: ", ignoredArguments));
+  const lists = Boolean(exchange.live) && isAdmin() && servesMessages(); // no permission covers the exchange's queue
+  byId("waiting-card").hidden = !lists;
+  const isNew = waitingList.open(lists ? delayQueuePrefix + view.name : null);
+  if (!isNew) waitingList.follow(waiting, exchange.live?.in ?? 0);
   const traits = [type, delayed && "delayed", autoDelete && "auto-delete", internal && "internal"];
   render(byId("exchange-type"), badge(traits.filter(Boolean).join(", "), "soft"));
   setText(byId("outgoing-count"), format.counted(exchange.status.bindings, "binding"));

@@ -9,7 +9,7 @@ import { stringify } from "./json.js";
 import { exchangeFragment } from "./parts.js";
 import { exchangePatterns, isAdmin, may, mayExchange, patterns } from "./session.js";
 import { labelled } from "./specform.js";
-import { Target } from "./target.js";
+import { absenceOf, Target } from "./target.js";
 
 /** @type {Record<string, string>} */
 const keyHints = {
@@ -59,8 +59,10 @@ export function createExchange() {
       };
       const body = stringify({ metadata: { name }, spec });
       await request("POST", "v1/exchanges", { body });
+      const other = spec.alternateExchange;
+      const absent = other && await absenceOf(exchangePath(other), ` The exchange ${other} does not exist.`);
       if (dialog.isOpen) location.hash = exchangeFragment(name);
-      return `Created ${name}.`;
+      return [`Created ${name}.`, absent];
     },
   });
 }
@@ -86,15 +88,20 @@ export async function deleteExchange(exchange) {
 }
 
 /**
- * @param {{name: string, value: string}} input has one NAME=VALUE on each line
+ * headersOf reads the headers of all forms. Spaces around a name or a value do not count.
+ * @param {{name: string, value: string}} input has NAME=VALUE or NAME: VALUE on each line
  * @returns {Record<string, string>}
  */
 export function headersOf({ name, value }) {
-  return Object.fromEntries(value.split("\n").filter((line) => line.trim()).map((line) => {
-    const at = line.indexOf("=");
-    if (at < 1) throw new FieldError(name, "Write each header as NAME=VALUE.");
-    return [line.slice(0, at), line.slice(at + 1)];
-  }));
+  const headers = new Map();
+  for (const [i, line] of value.split("\n").entries()) {
+    if (line.trim() === "") continue;
+    const [, key, text] = /^\s*([^:=]*?)\s*[:=]((?:\t|\P{Control})*)$/u.exec(line) ?? [];
+    if (!key) throw new FieldError(name, `Line ${i + 1} of the headers is neither NAME=VALUE nor NAME: VALUE.`);
+    if (headers.has(key)) throw new FieldError(name, `The header ${key} appears twice.`);
+    headers.set(key, text.trim());
+  }
+  return Object.fromEntries(headers);
 }
 
 /** @param {Exchange} exchange */

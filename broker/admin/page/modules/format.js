@@ -52,10 +52,11 @@ export function time(at) {
 export const oldest = (seconds) => age(seconds || null);
 
 /**
- * duration shortens a duration that the node wrote as Go does: 1m0s.
+ * duration shortens a duration that the node wrote as Go does: 1m0s becomes 1m, and 168h0m0s becomes 7d.
  * @param {string} [text]
  */
-export const duration = (text = "") => text.replace(/(?<=[hm])0[ms]/g, "");
+export const duration = (text = "") => text.replace(/(?<=[hm])0[ms]/g, "")
+  .replace(/^(\d+)h$/, (hours, n) => n % 24 === 0 ? `${n / 24}d` : hours);
 
 /** @param {Uint8Array} data */
 export const hex = (data) => Array.from(data, (byte) => byte.toString(16).padStart(2, "0"));

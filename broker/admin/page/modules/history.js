@@ -59,7 +59,7 @@ export async function refreshHistory({ metadata: { name }, spec, live }, current
     kept?.missed ? ["Missed by readers", el("span.warn", format.count(kept.missed))] : false,
   ]));
   byId("history").hidden = !reads;
-  if (kept || !reads) list.open(reads ? name : null);
+  if ((kept || !reads) && !list.open(reads ? name : null) && kept) list.follow(kept.messages, kept.end);
   await refreshReaders(name, may("consume", name) || seesCluster() ? kept : undefined, current);
 }
 

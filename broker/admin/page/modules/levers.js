@@ -80,8 +80,9 @@ export function closeConnection({ dataset: { name, from } }) {
  * @param {Child} [inputs]
  */
 async function askToClose(noun, path, wanted, found, inputs) {
-  /** @type {CloseResponse | void} */
-  const dry = await request("POST", path, { query: { dryRun: 1 }, body: stringify(wanted) }).catch(announceFailure);
+  /** @type {(body: object) => Promise<CloseResponse>} */
+  const dryRun = (body) => request("POST", path, { query: { dryRun: 1 }, body: stringify(body) });
+  const dry = await dryRun(wanted).catch(announceFailure);
   if (!dry) return;
   openDialog({
     title: `Close the ${noun} ${dry.name.startsWith("~") ? "of this client" : dry.name}?`,
@@ -89,16 +90,15 @@ async function askToClose(noun, path, wanted, found, inputs) {
       el("p", "It belongs to ", dry.description, "."),
       el("p", "It holds ", el("b", format.counted(dry.returned, "message")), ". What it holds returns at once, and ",
         "uses no attempt. The client may connect again."),
-      dry.temporaryQueues.length > 0 && el("div.notice.warn",
-        el("b", "These temporary queues go, with their messages:"),
-        el("ul", dry.temporaryQueues.map((name) => el("li", name)))),
-      dry.unreachedQueues && el("div.notice.warn", unreachedWarning(dry.unreachedQueues)),
       inputs,
     ],
+    losses: lossesOf(dry),
     submit: "Close the " + noun,
     destroys: true,
     async action(dialog) {
-      const query = dry.temporaryQueues.length > 0 || dry.unreachedQueues ? { yes: 1 } : dialog.consent;
+      const losses = lossesOf(await dryRun(found(dry.name)));
+      dialog.require(losses);
+      const query = losses.length > 0 ? { yes: 1 } : dialog.consent;
       /** @type {CloseResponse} */
       const { returned, unreachedQueues } = await request("POST", path, { query, body: stringify(found(dry.name)) });
       const outcome = unreachedQueues
@@ -108,6 +108,12 @@ async function askToClose(noun, path, wanted, found, inputs) {
     },
   });
 }
+
+/** @param {CloseResponse} dry */
+const lossesOf = ({ temporaryQueues, unreachedQueues }) => [
+  ...temporaryQueues.map((name) => `The temporary queue ${name} goes, with its messages.`),
+  ...unreachedQueues ? [unreachedWarning(unreachedQueues)] : [],
+];
 
 /** @param {string[]} queues */
 function unreachedWarning(queues) {

@@ -11,6 +11,8 @@ import { progressOf, search, searchForm } from "./search.js";
 import { takeButtons, takeMessages } from "./selection.js";
 import { may } from "./session.js";
 
+export const delayQueuePrefix = "amq.delayed:";
+
 const pageSize = 5;
 const bodyBytesMax = 4096;
 const searchPartsMax = 50; // for one page; Next goes on
@@ -59,6 +61,8 @@ export class MessageList {
   #request = 0; // only the latest request may show its answer
   #mayRecover = false; // the latest request failed for a reason that may pass
   #emptyText;
+  #showsNone = false;
+  #countsSeen = ""; // those at the latest read that follow has caused
   #items = el("div", { tabindex: -1 }, el("p.empty", "Loading…"));
   #note = el("span.soft");
   #previousButton = el("button", { type: "button" }, "Previous");
@@ -116,12 +120,25 @@ export class MessageList {
     }
     this.#queue = queue;
     this.#origin = origin;
+    this.#countsSeen = "";
     this.#filter = this.#withOrigin(null);
     this.#search.form.reset();
     render(this.#items, el("p.empty", "Loading…"));
     setText(this.#note, "");
     this.#turn([routes[this.#route].first]);
     return true;
+  }
+
+  /**
+   * follow reads again if the list says that an occupied queue is empty, or shows messages of an empty one.
+   * @param {number} held
+   * @param {number} published tells a queue that has been filled again
+   */
+  follow(held, published) {
+    const counts = `${held} ${published}`, isWhole = !this.#filter && this.#starts.length === 1;
+    if (!isWhole || counts === this.#countsSeen || this.#showsNone === (held === 0)) return;
+    this.#countsSeen = counts;
+    this.reload();
   }
 
   /** @param {import("./search.js").Filter | null} filter */
@@ -151,6 +168,7 @@ export class MessageList {
         await get(queuePath(queue, this.#route), { from, count: pageSize, maxBodyBytes: bodyBytesMax });
       if (mine !== this.#request) return;
       this.#identity = identity;
+      this.#showsNone = messages.length === 0;
       const empty = searches ? "None of these messages matches." :
         more ? "None so far; Next reads on." :
           this.#starts.length > 1 ? "There are no further messages." : this.#emptyText;
@@ -274,7 +292,7 @@ function messageItem(m, queue) {
   return el("article.message", { "data-key": m.offset },
     el("div.line", el("b", "Offset " + m.offset),
       isDeadLetter && [badge(reason, "warn"), el("span", failed, queueLink(origin), `, offset ${originOffset}`)],
-      m.dead ? badge("dead: " + m.dead, "warn") :
+      m.dead ? badge(queue && queue.startsWith(delayQueuePrefix) ? "due, not yet routed" : "dead: " + m.dead, "warn") :
         Boolean(m.delaySeconds) && dueBadge(Date.now() + Number(m.delaySeconds) * 1000),
       el("span.soft.end", facts.filter(Boolean).join(" · ")),
       body && m.size <= downloadBytesMax && actionButton("download", "Download", ".link",

@@ -2,9 +2,9 @@
 
 import { exchangePath, queuePath, Refusal, request } from "./api.js";
 import { byId, el, enable, render } from "./dom.js";
+import { headersOf } from "./exchangeactions.js";
 import * as format from "./format.js";
 import { queueLink, sentence } from "./parts.js";
-import { currentNode } from "./session.js";
 
 const utf8 = new TextEncoder();
 const form = byId("publish", HTMLFormElement);
@@ -37,14 +37,14 @@ export function offerForExchange() {
   render(want, el("option", { value: "" }, "the default of each queue"),
     wants.map((level) => el("option", { "data-key": level }, level)));
   byId("publish-group-label").hidden = false;
-  byId("publish-key-label").hidden = false;
+  byId("publish-worker-options").hidden = false;
 }
 
 /**
  * offer lists the levels of evidence that a queue with this spec can give. The first is selected at the start.
  * @param {QueueSpec} spec
  */
-export function offer({ replicas, durability, delivery }) {
+export function offer({ replicas, durability, delivery, stream }) {
   const wants = [];
   const flushed = durability === "flushed";
   for (let n = 2; n <= replicas; n++) wants.push(`replicated:${n}${flushed ? ":flushed" : ""}`);
@@ -52,27 +52,22 @@ export function offer({ replicas, durability, delivery }) {
   wants.push("stored:written", "accepted");
   render(want, wants.map((level) => el("option", { "data-key": level }, level)));
   byId("publish-group-label").hidden = !delivery?.groupConcurrency;
-  // A released node would ignore the key.
-  byId("publish-key-label").hidden = !currentNode()?.features.includes("idempotency-keys");
+  byId("publish-worker-options").hidden = Boolean(stream);
 }
 
 /** @param {string} id */
 const typed = (id) => byId(id, HTMLInputElement).value.trim();
 
-// readHeaders turns lines of "key: value" or "key=value" into HTTP headers, whose values are strings of bytes.
+// readHeaders turns the typed headers into HTTP headers, whose values are strings of bytes.
 function readHeaders() {
   /** @type {Record<string, string>} */
   const headers = {};
   const capitalized = [];
-  for (const [i, line] of byId("publish-headers", HTMLTextAreaElement).value.split("\n").entries()) {
-    if (line.trim() === "") continue;
-    const [, key, value] = /^\s*([\w.-]+)\s*[:=]((?:\t|\P{Control})*)$/u.exec(line) ?? [];
-    if (!key) {
-      throw new Error(`Line ${i + 1} of the headers is not “key: value”. A key has only letters, digits and . _ -`);
-    }
+  for (const [key, value] of Object.entries(headersOf(byId("publish-headers", HTMLTextAreaElement)))) {
+    if (!/^[\w.-]+$/.test(key)) throw new Error(`The name ${key} may have only letters, digits and . _ -`);
     const name = "Weida-Header-" + key.toLowerCase();
     if (name in headers) throw new Error(`The header ${key} appears twice.`);
-    headers[name] = Array.from(utf8.encode(value.trim()), (byte) => String.fromCharCode(byte)).join("");
+    headers[name] = Array.from(utf8.encode(value), (byte) => String.fromCharCode(byte)).join("");
     if (key !== key.toLowerCase()) capitalized.push(key);
   }
   if (capitalized.length > 0) headers["Weida-Names"] = capitalized.join(",");

@@ -10,7 +10,7 @@ import { clearHistory, closeReader, cutHistory, refreshHistory, reloadHistory } 
 import { closeConsumer, describePause, pauseQueue, resumeQueue } from "./levers.js";
 import { clearMessageGroups, onGroupTaken, refreshMessageGroups } from "./messagegroups.js";
 import { MessageList } from "./messages.js";
-import { actionButton, healthBadges, queueLink, sentence, toneOf } from "./parts.js";
+import { actionButton, exchangeLink, healthBadges, queueLink, sentence, toneOf } from "./parts.js";
 import * as publish from "./publish.js";
 import { acknowledgeLoss, deleteQueue, purgeQueue } from "./queueactions.js";
 import { depthOf, describeLoss, showCounts, showPolicy, showReplicas, showTotals } from "./queuefacts.js";
@@ -104,40 +104,64 @@ function showAbsent(why) {
 
 /** @type {(view: View, answer: QueueOverview) => void} */
 function show(view, { queue, group, replicas }) {
-  const { name } = view, stream = Boolean(queue.spec.stream);
+  const { name } = view, stream = Boolean(queue.spec.stream), delays = Boolean(queue.spec.delays);
+  if (view.queue && view.queue.metadata.uid !== queue.metadata.uid) { // all that is shown belongs to a deleted queue
+    showAbsent(null);
+    activity.clear();
+  }
   view.queue = queue;
   byId("queue-body").hidden = false;
   render(byId("queue-health"), healthBadges(queue.metadata.deletionTimestamp ? "deleting" : group.health,
     { ...queue.live, paused: queue.live?.pause }));
-  render(byId("queue-actions"), may("admin", name) && [
+  render(byId("queue-actions"), may("admin", name) && (delays ? actionButton("purge", "Purge", ".bad") : [
     !stream && !queue.live?.pause && actionButton("pause", "Pause"),
     actionButton("edit", "Edit"), !stream && may("consume", name) && actionButton("redrive", "Redrive from this queue"),
     !stream && actionButton("purge", "Purge", ".bad"), actionButton("delete", "Delete", ".bad"),
-  ]);
+  ]));
   showNotices(queue, group);
   measure(view, queue.live);
-  showTotals(queue.live, view.rates ?? null, stream);
+  showTotals(queue.live, view.rates ?? null, queue.spec);
   showPolicy(queue.spec, queue.status.defaults);
-  showCounts(queue.live, stream);
+  showCounts(queue.live, queue.spec);
   showReplicas(group, replicas);
   showDeadLetters(view, queue);
-  byId("dead-card").hidden = byId("queue-depth-chart").hidden = stream;
-  const reads = may("consume", name), peeks = reads && !stream, publishes = may("publish", name);
+  byId("dead-card").hidden = stream || delays;
+  byId("queue-depth-chart").hidden = stream;
+  const reads = may("consume", name), peeks = reads && !stream;
+  const publishes = may("publish", name) && !delays && !queue.metadata.deletionTimestamp;
   byId("messages-off").hidden = servesMessages() || !(reads || publishes);
   byId("messages-on").hidden = !servesMessages() || !(peeks || publishes);
   byId("peek-card").hidden = !peeks;
   byId("publish-card").hidden = !publishes;
   publish.offer(queue.spec);
-  peek.open(servesMessages() && peeks && queue.status.phase !== "Pending" ? name : null);
+  const isNew = peek.open(servesMessages() && peeks && queue.status.phase !== "Pending" ? name : null);
+  if (!isNew && queue.live) peek.follow(depthOf(queue.live), queue.live.in);
+}
+
+/**
+ * deletionNotice says until when consumers can drain a queue.
+ * @param {number} until in milliseconds since 1970
+ */
+function deletionNotice(until) {
+  const left = (until - Date.now()) / 1000;
+  return el("p.notice.warn", el("b", "Being deleted: "), "It takes no new messages. ", left > 0 ?
+    `Consumers can drain it until ${format.time(until)}, which is in ${format.age(left)}. The rest is deleted.` :
+    `Its time to drain ended at ${format.time(until)}.`);
 }
 
 /** @type {(queue: Queue, group: GroupState) => void} */
-function showNotices({ metadata, status, live }, { health, why, remedy }) {
+function showNotices({ metadata, spec, status, live }, { health, why, remedy }) {
   const conditions = (status.conditions ?? []).filter((c) => !why || !c.message.includes(why));
   const loss = live?.dataLoss;
   render(byId("queue-notices"),
-    why && el("p.notice." + toneOf(health), sentence(why), " ", remedy && sentence(remedy)),
-    conditions.map((c) => el("p.notice.warn", el("b", c.reason + ": "), sentence(c.message))),
+    why && !(metadata.deletionTimestamp && health === "changing" && conditions.length > 0) &&
+      el("p.notice." + toneOf(health), sentence(why), " ", remedy && sentence(remedy)),
+    conditions.map(({ reason, message }) => reason === "Draining" ? deletionNotice(metadata.drainUntil ?? 0) :
+      el("p.notice.warn", el("b", sentence(reason.replace(/\B[A-Z]/g, (c) => " " + c.toLowerCase()))), " ",
+        sentence(message))),
+    spec.delays && el("p.notice", "This queue holds the messages of the delayed exchange ",
+      exchangeLink(spec.delivery?.deadLetterExchange ?? ""), " until they are due."),
+    spec.delays && live?.deadLetterTrouble && el("p.notice.warn", sentence(live.deadLetterTrouble)),
     live?.pause && el("div.notice.warn.line", { "data-key": "pause" },
       el("span", el("b", "Paused: "), describePause(live.pause)),
       may("admin", metadata.name) && actionButton("resume", "Resume", ".end")),

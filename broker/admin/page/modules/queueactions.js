@@ -17,6 +17,9 @@ const messages = (n) => format.counted(n, "message");
  * @param {() => void} ended is called when messages may be gone
  */
 export function purgeQueue({ metadata: { name, uid }, live }, ended) {
+  const path = queuePath(name, "purge");
+  /** @param {number} n */
+  const harm = (n) => n > 0 ? [`this deletes ${n} message${n === 1 ? "" : "s"}`] : [];
   openDialog({
     title: `Purge ${name}?`,
     content: [
@@ -26,9 +29,11 @@ export function purgeQueue({ metadata: { name, uid }, live }, ended) {
     ],
     submit: "Purge",
     destroys: true,
-    async action() {
+    stated: harm(live ? depthOf(live) - live.unsettled : 0),
+    async action(dialog) {
+      dialog.require(harm((await request("POST", path, { query: { uid, dryRun: 1 } })).purged));
       /** @type {{purged: number, left: number}} */
-      const { purged, left } = await request("POST", queuePath(name, "purge"), { query: { uid } }).finally(ended);
+      const { purged, left } = await request("POST", path, { query: { uid } }).finally(ended);
       return [`Purged ${messages(purged)} from ${name}.`, left > 0 && ` ${messages(left)} in delivery stayed.`];
     },
   });

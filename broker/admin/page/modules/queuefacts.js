@@ -1,6 +1,7 @@
 // A queue's totals, policy, counts and replicas. live is null if its leader did not answer.
 
 import { byId, el, render } from "./dom.js";
+import { size } from "./fields.js";
 import * as format from "./format.js";
 import { badge, pairs, queueLink, table } from "./parts.js";
 import { policyFields } from "./policyfields.js";
@@ -23,8 +24,8 @@ export function describeLoss({ count, events }) {
  */
 const countOf = (live, name) => format.count(live && (live[name] ?? 0));
 
-/** @type {(live: Live | null, rates: Rates | null, stream: boolean) => void} */
-export function showTotals(live, rates, stream) {
+/** @type {(live: Live | null, rates: Rates | null, spec: QueueSpec) => void} */
+export function showTotals(live, rates, { stream, delays }) {
   render(byId("queue-totals"), pairs(stream ? [
     ["Kept messages", format.count(live?.history?.messages)],
     ["In per second", format.rate(rates?.in)],
@@ -33,7 +34,7 @@ export function showTotals(live, rates, stream) {
     ["Ready", countOf(live, "ready")],
     ["Unsettled", countOf(live, "unsettled")],
     ["Delayed", countOf(live, "delayed")],
-    Boolean(live?.dead) && ["Dead, not yet moved", countOf(live, "dead")],
+    Boolean(live?.dead) && [delays ? "Due, not yet routed" : "Dead, not yet moved", countOf(live, "dead")],
     ["In per second", format.rate(rates?.in)],
     ["Out per second", format.rate(rates?.out)],
     ["Oldest message", format.oldest(live?.oldestAgeSeconds)],
@@ -77,15 +78,15 @@ export function showPolicy(spec, taken) {
   /** @type {(value: Child, otherwise: string) => Child} */
   const or = (value, otherwise) => value || el("span.soft", otherwise);
   const bounds = [
-    limits.messages && format.counted(limits.messages, "message"), limits.bytes && format.bytes(limits.bytes),
-    limits.messageBytes && format.bytes(limits.messageBytes) + " each",
+    limits.messages && format.counted(limits.messages, "message"), limits.bytes && size.show(limits.bytes),
+    limits.messageBytes && size.show(limits.messageBytes) + " each",
     limits.groupMessages && format.count(limits.groupMessages) + " in a group",
   ];
   const length = [
     delivery.maxLength && format.counted(delivery.maxLength, "message"),
-    delivery.maxLengthBytes && format.bytes(delivery.maxLengthBytes),
+    delivery.maxLengthBytes && size.show(delivery.maxLengthBytes),
   ].filter(Boolean).join(" or ");
-  const rejects = delivery.rejectPublish || delivery.rejectPublishDlx, forWorkers = !spec.stream;
+  const rejects = delivery.rejectPublish || delivery.rejectPublishDlx, forWorkers = !spec.stream && !spec.delays;
   const keys = [
     deduplication.keys && "at most " + format.count(deduplication.keys),
     deduplication.window && "for " + format.duration(deduplication.window),
@@ -101,7 +102,7 @@ export function showPolicy(spec, taken) {
     forWorkers && ["Backoff", or(backoff(delivery.backoff), "none")],
     forWorkers && ["Ack timeout", or(format.duration(delivery.ackTimeout), "none")],
     forWorkers && ["Time to live", or(delivery.ttlZero ? "0" : format.duration(delivery.ttl), "unlimited")],
-    delivery.deadLetterExchange ? ["Dead-letter exchange", deadLetterExchange(delivery)] :
+    forWorkers && delivery.deadLetterExchange ? ["Dead-letter exchange", deadLetterExchange(delivery)] :
       forWorkers && ["Dead-letter queue", or(delivery.deadLetterQueue && queueLink(delivery.deadLetterQueue), "none")],
     virtualHost ? ["AMQP virtual host", virtualHost] : false,
     omitDeliveryCount ? ["AMQP redeliveries", "without x-delivery-count"] : false,
@@ -118,18 +119,20 @@ export function showPolicy(spec, taken) {
   ]));
 }
 
-/** @type {(live: Live | null, stream: boolean) => void} */
-export function showCounts(live, stream) {
+/** @type {(live: Live | null, spec: QueueSpec) => void} */
+export function showCounts(live, { stream, delays }) {
+  const forWorkers = !stream && !delays;
   /** @param {(keyof LiveCounts)[]} names */
   const counts = (...names) => names.map((name) => countOf(live, name)).join(" / ");
   render(byId("counts"), pairs([
     ["Published", counts("in")],
-    !stream && ["Accepted", counts("accepted")],
-    !stream && ["Released / timed out", counts("released", "timedOut")],
-    !stream && ["Dead-lettered / redriven", counts("deadLettered", "redriven")],
-    !stream && ["Rejected / purged", counts("rejected", "purged")],
-    !stream && ["Expired / out of attempts", counts("expired", "exhausted")],
-    Boolean(live?.deadLettered || live?.dead) &&
+    Boolean(delays) && ["Routed when due", counts("deadLettered")],
+    forWorkers && ["Accepted", counts("accepted")],
+    forWorkers && ["Released / timed out", counts("released", "timedOut")],
+    forWorkers && ["Dead-lettered / redriven", counts("deadLettered", "redriven")],
+    forWorkers && ["Rejected / purged", counts("rejected", "purged")],
+    forWorkers && ["Expired / out of attempts", counts("expired", "exhausted")],
+    forWorkers && Boolean(live?.deadLettered || live?.dead) &&
       ["Dead letters", el("span.soft", "do not count as rejected, expired or out of attempts")],
     live?.dropped ? ["Dropped as the oldest", counts("dropped")] : false,
     ["Keys remembered / repeats", counts("keys", "repeats")],

@@ -1,6 +1,6 @@
 // The dialogs that create and edit a queue.
 
-import { queuePath, request } from "./api.js";
+import { exchangePath, queuePath, request } from "./api.js";
 import { FieldError, openDialog } from "./dialog.js";
 import { el } from "./dom.js";
 import { count, duration, flag, size, text, word, words } from "./fields.js";
@@ -9,7 +9,7 @@ import { queueFragment } from "./parts.js";
 import { policyFields } from "./policyfields.js";
 import { currentNode, isAdmin, patterns } from "./session.js";
 import { labelled, openEditor, SpecForm } from "./specform.js";
-import { Target } from "./target.js";
+import { absenceOf, Target } from "./target.js";
 
 /** @typedef {import("./specform.js").Field} Field */
 
@@ -107,12 +107,25 @@ export function expandBackoff(spec) {
   return { ...spec, delivery: { ...spec.delivery, backoff: { initial: backoff } } };
 }
 
-/** @param {SpecForm<QueueSpec>} form */
-function specFields(form) {
-  return [form.add(storage), Object.entries(sections).map(([title, fields], i) => {
+/** @param {Field} field */
+const fitsStream = ({ path }) => path === "limits.messageBytes" || !/^(delivery|limits|lifetime)\./.test(path);
+
+/** @type {(form: SpecForm<QueueSpec>, stream?: boolean) => Child} */
+function specFields(form, stream) {
+  return [form.add(storage), Object.entries(sections).map(([title, all], i) => {
+    const fields = stream ? all.filter(fitsStream) : all;
+    if (fields.length === 0) return null;
     const open = i === 0 || form.hasValues(fields.filter(({ path }) => path !== "drainDeadline")); // it is always set
     return el("details", open ? { open: "" } : {}, el("summary", title), form.add(fields));
   })];
+}
+
+/** @param {QueueSpec} spec */
+async function missingRoute({ delivery: { deadLetterQueue: queue, deadLetterExchange: exchange } = {} }) {
+  const wait = "does not exist. Dead letters wait until it is created.";
+  if (queue) return absenceOf(queuePath(queue), `The dead-letter queue ${queue} ${wait}`);
+  if (!exchange || /(^|\/)amq\./.test(exchange)) return []; // a standard exchange need not be stored
+  return absenceOf(exchangePath(exchange), `The dead-letter exchange ${exchange} ${wait}`);
 }
 
 export function createQueue() {
@@ -137,6 +150,7 @@ export function createQueue() {
       /** @type {Queue} */
       const { warnings = [], status } = await request("POST", "v1/queues", { query, body });
       if (status.defaults?.fields) warnings.unshift(`Its open fields took the defaults ${status.defaults.from}.`);
+      warnings.push(...await missingRoute(spec));
       if (dialog.isOpen) location.hash = queueFragment(name);
       return [`Created ${name}.`, warnings.map((warning) => el("small", warning))];
     },
@@ -146,5 +160,6 @@ export function createQueue() {
 /** @param {Queue} queue */
 export function editQueue(queue) {
   const form = new SpecForm(queue.spec, expandBackoff);
-  openEditor({ target: new Target(queuePath(queue.metadata.name), queue), form, content: specFields(form) });
+  const target = new Target(queuePath(queue.metadata.name), queue);
+  openEditor({ target, form, content: specFields(form, queue.spec.stream), remarks: missingRoute });
 }

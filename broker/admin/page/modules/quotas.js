@@ -31,7 +31,8 @@ function use({ spec, status }, what) {
   const used = status.used?.[what], limit = spec[what] ?? (what === "exchanges" ? spec.queues : undefined);
   if (!limit) return show(used);
   const share = Number(used ?? 0) / Number(limit);
-  return [`${show(used)} of ${show(limit)} `, share >= noticeShare && badge(`${Math.floor(100 * share)} %`, "warn")];
+  const most = what === "bytes" ? size.show(limit) : show(limit);
+  return [`${show(used)} of ${most} `, share >= noticeShare && badge(`${Math.floor(100 * share)} %`, "warn")];
 }
 
 /** @param {Quota} quota */

@@ -1,10 +1,8 @@
 // A form for the spec of a resource. It writes only the fields that the user has changed, so all others keep their
 // values, even those that this page does not know.
 
-import { FieldError, openDialog, withoutCounts } from "./dialog.js";
+import { FieldError, openDialog } from "./dialog.js";
 import { el } from "./dom.js";
-import { stringify } from "./json.js";
-import { sentence } from "./parts.js";
 import { SpecChanged } from "./target.js";
 
 /**
@@ -163,10 +161,10 @@ function show(input, text) {
  * @param {Child} options.content
  * @param {(before: Spec, after: Spec) => (string | false)[]} [options.risks] those that the node does not judge
  * @param {(spec: Spec) => Spec} [options.finish] adjusts the edited spec
+ * @param {(spec: Spec) => Promise<string[]>} [options.remarks] about the saved spec
  */
-export function openEditor({ target, form, content, risks = () => [], finish = (same) => same }) {
+export function openEditor({ target, form, content, risks = () => [], finish = (same) => same, remarks }) {
   const { kind, metadata: { name } } = target.resource;
-  let accepted = "";
   /** @type {(heading: string, items: Child[], advice: string) => HTMLElement} */
   const warning = (heading, items, advice) =>
     el("div.notice.warn", el("b", heading), el("ul", items.map((item) => el("li", item))), advice);
@@ -177,14 +175,10 @@ export function openEditor({ target, form, content, risks = () => [], finish = (
     async action(dialog) {
       const spec = finish(form.edited());
       const harms = await target.harmsOf(spec);
-      const found = [...harms, ...risks(target.resource.spec, spec).filter((risk) => risk !== false)];
-      const asked = stringify(spec) + withoutCounts(found.join());
-      if (found.length > 0 && asked !== accepted) {
-        accepted = asked;
-        return dialog.ask(warning("Not saved yet.", found.map(sentence), "Press Save again to confirm."));
-      }
+      dialog.require([...harms, ...risks(target.resource.spec, spec).filter((risk) => risk !== false)]);
       try {
         const { changed, warnings = [] } = await target.apply(spec, harms.length > 0 ? { yes: 1 } : dialog.consent);
+        warnings.push(...await remarks?.(spec) ?? []);
         return [changed ? `Saved ${name}.` : `${name} is unchanged.`, warnings.map((text) => el("small", text))];
       } catch (error) {
         if (!(error instanceof SpecChanged) || !dialog.isOpen) throw error;

@@ -17,6 +17,13 @@ export class SpecChanged extends Error {}
 export const harmsOf = (path, spec) => request("PUT", path, { query: { review: 1 }, body: stringify({ spec }) })
   .then((/** @type {{harms: Harm[]}} */ { harms }) => harms.map(({ text }) => text), () => []);
 
+/**
+ * absenceOf returns a warning if the node says that a queue or an exchange does not exist.
+ * @type {(path: string, warning: string) => Promise<string[]>}
+ */
+export const absenceOf = (path, warning) =>
+  request("GET", path).then(() => [], (error) => error instanceof Refusal && error.status === 404 ? [warning] : []);
+
 /** @template Spec */
 export class Target {
   #path;
