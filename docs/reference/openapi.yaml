@@ -5552,6 +5552,12 @@ components:
           type: object
           additionalProperties:
             $ref: "#/components/schemas/Histogram"
+        counted:
+          type: integer
+          format: uint64
+        serving:
+          type: integer
+          format: uint64
       required:
       - at
       - ageSeconds
