@@ -2,7 +2,6 @@ package mount
 
 import (
 	"fmt"
-	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -11,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"weida/internal/lists"
+	"weida/internal/text/input"
 )
 
 // Of returns the mount of an existing path.
@@ -52,7 +52,7 @@ func mountOf(i *mountinfo.Info) Mount {
 func loopFile(major, minor uint32, source string) string {
 	device := fmt.Sprintf("/sys/dev/block/%d:%d", major, minor)
 	for _, dir := range []string{device, device + "/..", "/sys/class/block/" + strings.TrimPrefix(source, "/dev/")} {
-		if name, err := os.ReadFile(dir + "/loop/backing_file"); err == nil {
+		if name, err := input.ReadFile(dir+"/loop/backing_file", 2*unix.PathMax); err == nil {
 			path, deleted := strings.CutSuffix(strings.TrimSuffix(string(name), "\n"), " (deleted)")
 			if deleted {
 				return filepath.Dir(path)
