@@ -165,7 +165,7 @@ func (n *Node) declareOptions(admin http.Handler) declare.Options {
 		},
 		Count: n.ops.CountQueue, Log: n.c.Log.With("port", "amqp"), TemporaryQueues: a.TemporaryQueues,
 		TemporaryQueuesPerSecond: a.TemporaryQueuesPerSecond, DeliveryCount: a.DeliveryCount, Priorities: a.Priorities,
-		AutoDelete: a.AutoDelete, DeleteAbandoned: n.ops.DeleteAbandoned,
+		AutoDelete: a.AutoDelete, DeleteAbandoned: n.ops.DeleteAbandoned, EndIf: n.ops.EndQueueIf,
 	}
 }
 

@@ -44,7 +44,8 @@ func (o *Node) AMQP(ctx context.Context, q status.AMQPQuery) []status.AMQPAnswer
 
 // countRequest asks a queue's leader for the counts that the AMQP listener reports.
 type countRequest struct {
-	Keep bool `json:"keep"` // the request is a use of the queue, which postpones the end of its lifetime
+	Keep    bool `json:"keep"`             // the request is a use of the queue, which postpones the end of its lifetime
+	Passive bool `json:"passive,omitzero"` // that use is no declare; see engine.Queue.Keep
 }
 
 var count = declareOnLeader(leaderCall[countRequest, declarer.Counts]{
@@ -53,9 +54,10 @@ var count = declareOnLeader(leaderCall[countRequest, declarer.Counts]{
 
 // CountQueue returns the counts of a queue's leader. With an error, it returns those of this node's replica. The kept
 // messages of a stream count as ready, and its readers as consumers.
-func (o *Node) CountQueue(ctx context.Context, k *control.Queue, keep bool) (declarer.Counts, error) {
+func (o *Node) CountQueue(ctx context.Context, k *control.Queue, use declarer.Use) (declarer.Counts, error) {
 	local, _ := o.cluster.Local(k.Metadata.Name) // it also hastens the election of a queue without a leader
-	counts, err := count.onLeader(ctx, o, k.Metadata.UID, countRequest{Keep: keep})
+	request := countRequest{Keep: use != declarer.NoUse, Passive: use == declarer.PassiveUse}
+	counts, err := count.onLeader(ctx, o, k.Metadata.UID, request)
 	if err != nil && local != nil {
 		counts = countsOf(local)
 	}
@@ -73,7 +75,7 @@ func (l ledQueue) count(ctx context.Context, r countRequest) (declarer.Counts, *
 		}
 		return countsOf(l.q), nil
 	}
-	err := l.q.Keep(ctx)
+	err := l.q.Keep(ctx, r.Passive)
 	if retry.Is(err, retry.LeaderMoved) {
 		err = notLeading()
 	}

@@ -6,8 +6,10 @@ import (
 	"time"
 
 	"weida/broker/control"
+	"weida/broker/control/feature"
 	declarer "weida/broker/rabbit/declare"
 	"weida/broker/wire"
+	"weida/broker/wire/retry"
 )
 
 const (
@@ -70,4 +72,30 @@ func (o *Node) DeleteAbandoned(ctx context.Context, uid uint64) {
 	}) == nil {
 		o.awaitOthers(ctx, version)
 	}
+}
+
+// endConditions are those of a deletion over AMQP.
+type endConditions struct {
+	IfEmpty  bool `json:"ifEmpty"`
+	IfUnused bool `json:"ifUnused"`
+}
+
+// endIf may be repeated, because the queue's log decides.
+var endIf = declareOnLeader(leaderCall[endConditions, bool]{
+	name: "endIf",
+	serve: func(l ledQueue, ctx context.Context, c endConditions) (bool, *wire.Error) {
+		ended, err := l.q.EndIf(ctx, c.IfEmpty, c.IfUnused)
+		if retry.Is(err, retry.LeaderMoved) {
+			err = notLeading()
+		}
+		return ended, err
+	},
+})
+
+// EndQueueIf is declare.Options.EndIf.
+func (o *Node) EndQueueIf(ctx context.Context, uid uint64, ifEmpty, ifUnused bool) (bool, error) {
+	if o.cluster.Version() < feature.ConditionalEnds {
+		return true, nil
+	}
+	return endIf.onLeader(ctx, o, uid, endConditions{ifEmpty, ifUnused})
 }

@@ -97,19 +97,22 @@ func (b *backlog) reset(left messages, open []delivery) {
 	b.dead.clear()
 }
 
-// firstReady returns the lowest offset of a ready message that is not scheduled.
-func (b *backlog) firstReady() (offset uint64, ok bool) {
-	offset, _, ok = b.skipped.first()
-	if marked, found := b.priorities.lowestFresh(); found && (!ok || marked < offset) {
-		offset, ok = marked, true
+// firstReady returns the lowest ready message from an offset on that is not scheduled, or math.MaxUint64.
+func (b *backlog) firstReady(from uint64) uint64 {
+	first := b.priorities.lowestFresh(from)
+	lower := func(offset uint64, _ *uint64) bool {
+		first = min(first, offset)
+		return false
 	}
-	if again, _, returned := b.returned.first(); returned && (!ok || again < offset) {
-		return again, true
+	b.returned.from(from, lower)
+	b.skipped.from(from, lower)
+	if offset, _, ok := b.present.next(from); ok && b.skipped.has(offset) { // the range begins before from
+		first = min(first, offset)
 	}
-	if !ok {
-		offset, _, ok = b.present.next(b.cursor)
+	if offset, _, ok := b.present.next(max(from, b.cursor)); ok {
+		first = min(first, offset)
 	}
-	return offset, ok
+	return first
 }
 
 // prioritize gives a priority above 0 to the message that was added last, and moves the cursor past it.

@@ -177,6 +177,16 @@ func (c *column) first() (key uint64, ok bool) {
 	return key, ok
 }
 
+// firstFrom returns the lowest key from one on, or math.MaxUint64.
+func (c *column) firstFrom(from uint64) uint64 {
+	first := uint64(math.MaxUint64)
+	c.from(from, func(k, _ uint64) bool {
+		first = k
+		return false
+	})
+	return first
+}
+
 // all yields the keys and values in order of key, until yield returns false. yield must not change the column.
 func (c *column) all(yield func(k, v uint64) bool) {
 	if c.root != nil {

@@ -118,6 +118,10 @@ type Command struct {
 	HandsOver bool
 	// AtOnce, of an EndUnused, ends an abandoned queue before its time; see State.Abandoned.
 	AtOnce bool
+	// IfEmpty and IfUnused, of an EndUnused, end any queue at once if it has no message, or no consumer.
+	IfEmpty, IfUnused bool
+	// TTLByPublish, of a SetPolicy, lets messages keep the time to live of their publish for good; see spared.
+	TTLByPublish bool
 	// Declares, of a Keep, says that a consumer may follow. A queue that has none is not abandoned until one has come.
 	Declares bool
 	// KeepsActive, of an Attach, does not let its priority displace the single active consumer.

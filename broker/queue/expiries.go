@@ -12,10 +12,14 @@ type expiries struct {
 	firstPublished publishTimes // of restored messages; see keepAge
 	ttlSince       uint64       // the queue time at which the policy last went from no time to live to one
 	spared         spared
+	byPublish      bool // a SetPolicy with TTLByPublish has been applied
 }
 
 func (e *expiries) freeze() expiries {
-	return expiries{e.running.freeze(), e.paused.freeze(), e.published, e.firstPublished, e.ttlSince, e.spared}
+	frozen := *e
+	frozen.running = e.running.freeze()
+	frozen.paused = e.paused.freeze()
+	return frozen
 }
 
 func (e *expiries) pause(offset uint64) {
@@ -80,28 +84,42 @@ func (e *expiries) byPolicy(offset, ttl, now uint64) uint64 {
 }
 
 // nextExpiryByPolicy returns the message that outlives the policy's time to live first, and when. The time is
-// math.MaxUint64 if there is none. Publish times rise with the offset, so it is the lowest ready or delayed message,
-// or the first in a line of the schedule. Only a scheduled message with a group or a backoff breaks that order. An
-// expiry may then be late by the time to live, but no expired message is assigned.
+// math.MaxUint64 if there is none. Publish times rise with the offset, so it is the lowest waiting message of a span of
+// spared or after them, or the first in a line of the schedule. Only a scheduled message breaks that order. An expiry
+// may then be late by the time to live, but no expired message is assigned.
 func (s *State) nextExpiryByPolicy() (offset, at uint64) {
-	if s.policy.TTL == 0 {
-		return 0, math.MaxUint64
-	}
-	offset, ok := s.backlog.firstReady()
-	if first, delayed := s.backlog.delays.due.first(); delayed && (!ok || first < offset) {
-		offset, ok = first, true
-	}
-	if first := s.groups.firstReady(); first != math.MaxUint64 && (!ok || first < offset) {
-		offset, ok = first, true
-	}
 	at = math.MaxUint64
-	if ok {
-		at = s.expiryByPolicy(offset)
+	if s.policy.TTL == 0 {
+		return 0, at
+	}
+	for from := uint64(0); from != math.MaxUint64; {
+		first := s.firstWaiting(from)
+		if first == math.MaxUint64 {
+			break
+		}
+		if expiry := s.expiryByPolicy(first); expiry < at {
+			offset = first
+			at = expiry
+		}
+		if !s.expiries.byPublish {
+			break
+		}
+		from = s.expiries.spared.endOf(first)
 	}
 	if scheduled, earlier := s.nextScheduledExpiry(); earlier < at {
 		return scheduled, earlier
 	}
 	return offset, at
+}
+
+// firstWaiting returns the lowest ready or delayed message from an offset on, or math.MaxUint64.
+func (s *State) firstWaiting(from uint64) uint64 {
+	b := &s.backlog
+	first := min(b.firstReady(from), b.delays.due.firstFrom(from), s.groups.firstReady(from))
+	if lines := &b.schedule.lines; s.expiries.byPublish {
+		first = min(first, lines[readyFresh].firstFrom(from), lines[readyReturned].firstFrom(from))
+	}
+	return first
 }
 
 // A restored message keeps the age that it had in its backup, so the policy's time to live counts from its first

@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"cmp"
 	"math"
 	"slices"
 
@@ -14,9 +15,8 @@ const AgeSpared = 100 * 365 * 24 * 60 * 60 * 1000
 // sparedMax bounds the spans of spared. Beyond it, the oldest two get the longer of their times.
 const sparedMax = 64
 
-// spared is the messages that were present when a policy with SparesPresent lowered the time to live. They keep the
-// time to live that they had. As in RabbitMQ, a later message that has expired waits behind them. The elements are
-// never changed, so a copy of the slice stays valid.
+// spared has the time to live that messages were published with, for those from before its last change. A policy with
+// SparesPresent does not lower that. The elements are never changed, so a copy of the slice stays valid.
 type spared []sparedSpan
 
 // sparedSpan has the messages below end, and not below the end of the previous span.
@@ -60,26 +60,59 @@ func (s *State) ttlOf(offset uint64) uint64 {
 	return s.policy.TTL
 }
 
-// spare is called before a policy replaces the present one.
-func (s *State) spare(p *Policy) {
-	before := s.policy.TTL
-	if before == 0 {
-		before = math.MaxUint64
+// endOf returns the end of the span that has an offset, or math.MaxUint64.
+func (x spared) endOf(offset uint64) uint64 {
+	for _, span := range x {
+		if offset < span.end {
+			return span.end
+		}
 	}
-	if p.TTL == 0 || before <= p.TTL {
+	return math.MaxUint64
+}
+
+// spare is called before a policy replaces the present one. Without expiries.byPublish, which older entries lack, only
+// a lower time to live begins a span, and the earlier spans take the time that it replaces.
+func (s *State) spare(p *Policy) {
+	e, before := &s.expiries, cmp.Or(s.policy.TTL, math.MaxUint64)
+	lowers := p.TTL != 0 && p.TTL < before
+	least := before
+	if e.byPublish {
+		least = 0
+	}
+	if !lowers && (!e.byPublish || p.TTL == s.policy.TTL) {
 		return
 	}
 	lowest, _, hasMessages := s.backlog.present.next(0)
 	var kept spared
-	if p.SparesPresent && hasMessages {
-		for _, span := range s.expiries.spared {
+	if hasMessages && (p.SparesPresent || !lowers) {
+		for _, span := range e.spared {
 			if span.end > lowest {
-				kept = kept.upTo(span.end, max(span.ttl, before))
+				kept = kept.upTo(span.end, max(span.ttl, least))
 			}
 		}
 		kept = kept.upTo(s.backlog.next, before)
 	}
-	s.expiries.spared = kept
+	e.spared = kept
+}
+
+// spareRestored records the time to live of a restored message that is about to be added at an offset.
+func (s *State) spareRestored(offset, age uint64) {
+	e := &s.expiries
+	if e.byPublish && s.policy.TTL != 0 {
+		e.spared = e.spared.upTo(offset, s.policy.TTL)
+	}
+	e.spared = e.spared.upTo(offset+1, cmp.Or(age-AgeSpared, math.MaxUint64))
+}
+
+// AwaitsTTLByPublish reports whether expired messages may wait behind spared ones until a SetPolicy has TTLByPublish.
+func (s *State) AwaitsTTLByPublish() bool { return len(s.expiries.spared) > 0 && !s.expiries.byPublish }
+
+func (r *Restorer) ttlByPublish(d *decoder) string {
+	if d.Uint() != 1 || r.s.expiries.byPublish {
+		return "it is not 1, or is repeated"
+	}
+	r.s.expiries.byPublish = true
+	return ""
 }
 
 func (x spared) write(add addValue) {

@@ -1,7 +1,9 @@
 package queue
 
 import (
+	"cmp"
 	"math"
+	"math/rand/v2"
 	"slices"
 	"testing"
 )
@@ -53,6 +55,59 @@ func TestRestoredMessagesStaySpared(t *testing.T) {
 	s = throughSnapshot(t, s)
 	s.Apply(Command{Kind: Tick, Time: 2000}, nil)
 	if s.expired(0) || s.expired(1) || !s.expired(2) || !s.backlog.holds(0) || !s.backlog.holds(1) {
+		t.Errorf("the counts are %+v", s.Counts())
+	}
+}
+
+// A message expires at the later of the times that its publish and the present policy give it, wherever it waits.
+func TestExpiryFollowsThePublishAndThePresentPolicy(t *testing.T) {
+	t.Parallel()
+	for seed := range uint64(200) {
+		random, s := rand.New(rand.NewPCG(seed, 0)), timed(Policy{})
+		type published struct{ at, ttl uint64 }
+		var messages []published
+		for range 30 {
+			p := Policy{TTL: []uint64{0, 3000, 9000, 50_000}[random.IntN(4)], SparesPresent: true}
+			s.Apply(Command{Kind: SetPolicy, Policy: &p, TTLByPublish: true}, nil)
+			for range random.IntN(2) * random.IntN(100) {
+				publishN(s, 1, Command{Priority: uint8(random.IntN(2) * int(seed%3)), Delay: uint64(random.IntN(2)) * 5000 * (seed % 2)})
+				messages = append(messages, published{s.Time(), cmp.Or(p.TTL, math.MaxUint32)})
+			}
+			s = throughSnapshot(t, s)
+			held := make([]bool, len(messages))
+			for offset := range held {
+				held[offset] = s.Holds(uint64(offset))
+			}
+			for now, more := s.Time()+2000*uint64(1+random.IntN(2)), true; more; {
+				s.Apply(Command{Kind: Tick, Time: now}, nil)
+				at, ok := s.NextDeadline()
+				more = ok && at <= now
+			}
+			for offset, m := range messages {
+				deadline := m.at + max(m.ttl, p.TTL)
+				stays := held[offset] && (p.TTL == 0 || s.Time() < deadline)
+				if s.Holds(uint64(offset)) != stays && s.Time() != deadline {
+					t.Fatalf("seed %d: at %d under the ttl %d, it is %t that %+v stays", seed, s.Time(), p.TTL, !stays, m)
+				}
+			}
+		}
+	}
+}
+
+func TestPolicyWithTTLByPublishUnblocksAQueue(t *testing.T) {
+	t.Parallel()
+	s, p := timed(Policy{}), Policy{TTL: 5, SparesPresent: true}
+	publishN(s, 1, Command{})
+	s.Apply(Command{Kind: SetPolicy, Policy: &p}, nil)
+	publishN(s, 3, Command{})
+	s.Apply(Command{Kind: Tick, Time: 2000}, nil)
+	if s.Counts().Ready != 4 || !s.AwaitsTTLByPublish() {
+		t.Fatalf("the entries of version 12 give the counts %+v", s.Counts())
+	}
+	c := Command{Kind: SetPolicy, Policy: &p, TTLByPublish: true}
+	s.Apply(c, nil)
+	s.Apply(Command{Kind: Tick, Time: 2001}, nil)
+	if s.Counts().Ready != 1 || !s.Holds(0) || s.AwaitsTTLByPublish() || c.ClusterVersion() != 13 || s.ClusterVersion() != 13 {
 		t.Errorf("the counts are %+v", s.Counts())
 	}
 }

@@ -71,6 +71,10 @@ const (
 
 	tagRouted      extension.Tag = 88 // of a publish
 	tagLeasedAgain extension.Tag = 89 // of SettleLease
+
+	tagTTLByPublish extension.Tag = 96 // of SetPolicy
+	tagIfEmpty      extension.Tag = 97 // of EndUnused
+	tagIfUnused     extension.Tag = 98 // of EndUnused
 )
 
 // ClusterVersion returns the lowest cluster version at which the command may be written.
@@ -84,6 +88,10 @@ func (c *Command) ClusterVersion() uint32 {
 // fieldsVersion is ClusterVersion without the added fields of a policy. Its cases are in descending order of version.
 func (c *Command) fieldsVersion() uint32 {
 	switch {
+	case c.TTLByPublish:
+		return feature.TTLByPublish
+	case c.IfEmpty || c.IfUnused:
+		return feature.ConditionalEnds
 	case c.Kind == ForgetRouted || c.Routed || (c.Move != nil && c.Move.Stamp.Routed) || IsRoutedMover(c.Producer):
 		return feature.HandOver
 	case c.LeasedAgain:
@@ -249,6 +257,9 @@ func (c *Command) appendExtensions(dst []byte) []byte {
 	}
 	flag(tagRouted, c.Routed)
 	flag(tagLeasedAgain, c.LeasedAgain)
+	flag(tagTTLByPublish, c.TTLByPublish)
+	flag(tagIfEmpty, c.IfEmpty)
+	flag(tagIfUnused, c.IfUnused)
 	return w.Finish()
 }
 
@@ -385,6 +396,15 @@ func (c *Command) decodeExtensions(d *decoder) {
 		case tagLeasedAgain:
 			c.LeasedAgain = value.Uint() == 1
 			valid = c.LeasedAgain && c.Kind == SettleLease
+		case tagTTLByPublish:
+			c.TTLByPublish = value.Uint() == 1
+			valid = c.TTLByPublish && c.Kind == SetPolicy
+		case tagIfEmpty:
+			c.IfEmpty = value.Uint() == 1
+			valid = c.IfEmpty && c.Kind == EndUnused && !c.AtOnce
+		case tagIfUnused:
+			c.IfUnused = value.Uint() == 1
+			valid = c.IfUnused && c.Kind == EndUnused && !c.AtOnce
 		default:
 			return f.Unknown()
 		}
@@ -478,6 +498,7 @@ var snapshotFields = []snapshotField{
 	{100, "owed messages", func(s *State, a addValue) { s.backlog.owed.targets.write(a) }, (*Restorer).owed},
 	{101, "count of owed messages", func(s *State, a addValue) { s.backlog.owed.writeEnd(a) }, (*Restorer).owedEnd},
 	{102, "routed messages", func(s *State, a addValue) { s.backlog.routed.write(a) }, (*Restorer).routed},
+	{110, "ttl by publish", func(s *State, a addValue) { a.flag(s.expiries.byPublish) }, (*Restorer).ttlByPublish},
 }
 
 // ClusterVersion returns a cluster version that the commands which produced this state must have reached. It may be 0
@@ -489,6 +510,8 @@ func (s *State) ClusterVersion() uint32 {
 // fieldsVersion is ClusterVersion without the added fields of the policy. Its cases are in descending order of version.
 func (s *State) fieldsVersion() uint32 {
 	switch {
+	case s.expiries.byPublish:
+		return feature.TTLByPublish
 	case s.HasRouted() || s.moves.stamp.Routed:
 		return feature.HandOver
 	case len(s.expiries.spared) > 0:

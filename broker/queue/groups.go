@@ -1,7 +1,5 @@
 package queue
 
-import "math"
-
 // With Policy.GroupConcurrency, a message may belong to a message group. A group has at most that many admitted
 // messages, which are ready, delayed or under delivery. Its other messages are blocked, and are admitted in the order
 // in which they joined. A message leaves its group when it is dead or removed.
@@ -140,15 +138,9 @@ func (m *messageGroups) nextLine(fresh bool) (line *column, priority uint16) {
 	return line, priorityMax - uint16(line.least()>>ticketBits)
 }
 
-// firstReady returns the lowest offset of a ready message, or math.MaxUint64.
-func (m *messageGroups) firstReady() uint64 {
-	lowest := uint64(math.MaxUint64)
-	for i := range m.lines {
-		if offset, ok := m.lines[i].first(); ok {
-			lowest = min(lowest, offset)
-		}
-	}
-	return lowest
+// firstReady returns the lowest ready message from an offset on, or math.MaxUint64.
+func (m *messageGroups) firstReady(from uint64) uint64 {
+	return min(m.lines[readyFresh].firstFrom(from), m.lines[readyReturned].firstFrom(from))
 }
 
 // keep forgets all messages but those in a list, which are under delivery or in a move.

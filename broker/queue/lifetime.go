@@ -10,7 +10,7 @@ import (
 // A policy may limit how long a queue is unused. The leader then proposes EndUnused, and only afterwards has the queue
 // deleted. The log orders that command with every use, so a queue that is in use is never deleted.
 
-// lifetime is the state of that limit. It is zero while the policy has none.
+// lifetime is the state of that limit. It is zero while the policy has none, unless a deletion has ended the queue.
 type lifetime struct {
 	consumed bool // a consumer has been attached, and the policy has AutoDelete
 	ended    bool // the queue takes no consumer and no message
@@ -98,7 +98,21 @@ func (s *State) Ownerless() bool {
 	return s.lifetime.consumed && !s.lifetime.redeclared && s.subs.consumers == 0 && !s.pause.active()
 }
 
+// endIf ends a queue that meets the conditions of a deletion.
+func (s *State) endIf(c *Command) {
+	isEmpty := s.backlog.present.count == 0 && (s.history == nil || s.history.first == s.backlog.next)
+	if s.clock.now != 0 && (isEmpty || !c.IfEmpty) && (s.subs.consumers == 0 || !c.IfUnused) {
+		s.lifetime.ended = true
+		s.lifetime.unusedSince = s.clock.now
+		s.pause = pause{}
+	}
+}
+
 func (s *State) endUnused(c *Command, out []Effect) []Effect {
+	if c.IfEmpty || c.IfUnused {
+		s.endIf(c)
+		return out
+	}
 	if at, ok := s.UnusedUntil(); ok && at <= s.clock.now {
 		s.lifetime.ended = true
 	}
@@ -148,9 +162,9 @@ func (r *Restorer) lifetime(d *decoder) string {
 	switch s.lifetime = l; {
 	case before != lifetime{} || l == lifetime{}:
 		return "it is empty or repeated"
-	case l.consumed && s.policy.AutoDelete == 0 || l.unusedSince != 0 && l.unusedMax(&s.policy) == 0:
+	case l.consumed && s.policy.AutoDelete == 0 || !l.ended && l.unusedSince != 0 && l.unusedMax(&s.policy) == 0:
 		return "the policy has no such limit"
-	case l.ended && l.unusedSince == 0 || l.unusedSince > s.clock.now || l.unusedSince != 0 && s.subs.inUse():
+	case l.ended && l.unusedSince == 0 || l.unusedSince > s.clock.now || !l.ended && l.unusedSince != 0 && s.subs.inUse():
 		return "the queue has not been unused since that time"
 	}
 	return ""

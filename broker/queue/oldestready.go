@@ -6,11 +6,9 @@ import "math"
 // scheduled. ok is false if no message is ready, or the queue has had no Tick.
 func (s *State) OldestReady() (ms uint64, ok bool) {
 	ms = math.MaxUint64
-	if offset, found := s.backlog.firstReady(); found {
-		ms = s.joinedAt(offset)
-	}
-	if offset := s.groups.firstReady(); offset != math.MaxUint64 {
-		ms = min(ms, s.joinedAt(offset))
+	first := min(s.backlog.firstReady(0), s.groups.firstReady(0))
+	if first != math.MaxUint64 {
+		ms = s.joinedAt(first)
 	}
 	for i := range s.backlog.schedule.lines {
 		if line := &s.backlog.schedule.lines[i]; line.len > 0 {

@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"math"
 	"math/bits"
 	"slices"
 
@@ -196,10 +197,22 @@ func (p *priorities) search(how readiness, from uint16) (offset uint64, priority
 	return offset, priority, ok
 }
 
-// lowestFresh returns the lowest offset that is marked as readyFresh, whatever its priority.
-func (p *priorities) lowestFresh() (offset uint64, ok bool) {
-	offset, _, ok = p.search(readyFresh, anyPriority)
-	return offset, ok
+// lowestFresh returns the lowest offset from one on that is marked as readyFresh, or math.MaxUint64.
+func (p *priorities) lowestFresh(from uint64) uint64 {
+	lowest := uint64(math.MaxUint64)
+	p.indexes[readyFresh].from(indexKey(anyPriority, from>>wordBits), func(key uint64, word *uint64) bool {
+		first := key & (1<<indexShift - 1) << wordBits
+		for blocks := *word & wordBetween(first, from>>wordBits, math.MaxUint64); blocks != 0; blocks &= blocks - 1 {
+			block := first | uint64(bits.TrailingZeros64(blocks))
+			b, _ := p.blocks.get(block)
+			if ready := b.ready[readyFresh] & wordBetween(block<<wordBits, from, math.MaxUint64); ready != 0 {
+				lowest = block<<wordBits | uint64(bits.TrailingZeros64(ready))
+				return false
+			}
+		}
+		return true
+	})
+	return lowest
 }
 
 // highest returns the marked message with the highest priority, and of those the one with the lowest offset. With

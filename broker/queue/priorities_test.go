@@ -71,7 +71,7 @@ func TestOrderOfManyPriorities(t *testing.T) {
 		if round%2 == 1 {
 			s = pass(t, s)
 		}
-		if lowest, ok := s.backlog.firstReady(); len(waiting) > 0 && (!ok || lowest != slices.Min(waiting)) {
+		if lowest := s.backlog.firstReady(0); len(waiting) > 0 && lowest != slices.Min(waiting) {
 			t.Fatalf("the lowest ready offset is %d, want %d", lowest, slices.Min(waiting))
 		}
 		slices.SortFunc(waiting, func(a, b uint64) int {

@@ -1,9 +1,6 @@
 package queue
 
-import (
-	"cmp"
-	"math"
-)
+import "math"
 
 // limits restrict new messages. Lowering them removes nothing.
 type limits struct {
@@ -130,7 +127,7 @@ func (s *State) store(c *Command, p *producer, m message) uint64 {
 func (s *State) enqueue(offset uint64, c *Command, m message) {
 	b := &s.backlog
 	if c.Age >= AgeSpared {
-		s.expiries.spared = s.expiries.spared.upTo(offset+1, cmp.Or(c.Age-AgeSpared, math.MaxUint64))
+		s.spareRestored(offset, c.Age)
 	} else if c.Age != 0 && c.Scheduled { // it has its own age, and must not make later messages younger
 		s.expiries.keepAge(&b.present, offset, durationMax, s.clock.now)
 	} else if c.Age != 0 {

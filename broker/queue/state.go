@@ -106,6 +106,7 @@ func (s *State) Apply(c Command, out []Effect) []Effect {
 	case Tick:
 		out = s.cutHistory(s.tick(&c, out))
 	case SetPolicy:
+		s.expiries.byPublish = s.expiries.byPublish || c.TTLByPublish
 		s.setPolicy(c.policy())
 		out = s.cutHistory(out)
 	case BeginMove:

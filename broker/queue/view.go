@@ -166,8 +166,8 @@ func (s *State) describe(offset uint64, m message) Message {
 	}
 	msg.TrustedOrigin, msg.Age = b.hasTrustedOrigin(offset, msg.Producer), e.ageAt(offset, msg.Published)
 	msg.Routed = b.routed.len > 0 && b.routed.has(offset)
-	if offset < e.spared.end() {
-		msg.SparedTTL = s.ttlOf(offset)
+	if ttl := s.ttlOf(offset); ttl != s.policy.TTL {
+		msg.SparedTTL = ttl
 	}
 	if offset >= b.cursor {
 		return msg

@@ -98,6 +98,8 @@ func (c *cluster) useTemporary(g *group) {
 			t.within(c.between(0, second), func() bool { return false })
 			use.Kind = queue.Detach
 			_, _ = t.Ask(t.ctx, use)
+		case 9:
+			_, _ = t.Ask(t.ctx, queue.Command{Kind: queue.EndUnused, IfEmpty: true, IfUnused: true})
 		default:
 			_, _ = t.Ask(t.ctx, queue.Command{Kind: queue.EndUnused, AtOnce: k == 8})
 		}
@@ -128,6 +130,8 @@ func (m *model) followUse(c *appliedCommand, effects []queue.Effect) (refused bo
 		m.k.fail("T1 g%d: a use is refused: %v, and the queue has ended: %v", m.g, refused, u.ended)
 	case refused:
 		m.count(lateUseRefused)
+	case ended && !u.ended && c.IfEmpty && !attached && m.l.state.Counts().Present() == 0:
+		m.count(lifetimeEnded)
 	case ended && !u.ended && c.AtOnce && !attached && u.consumed && !u.declared:
 		m.count(lifetimeEnded)
 	case ended && !u.ended && (attached || expires.length == 0 || earlyUnassumed(expires, m.now+millisecond) > 0):

@@ -144,6 +144,13 @@ const (
 	BriefReports = 12
 	// EmptyQueues lets a node ask the others which of their replicas are dormant and empty.
 	EmptyQueues = 12
+
+	// WantedReplicas lets a new queue have a replica on a joining node, and lets a queue grow with its cluster.
+	WantedReplicas = 13
+	// TTLByPublish lets a message keep the time to live of its publish, whatever the policies have been since.
+	TTLByPublish = 13
+	// ConditionalEnds lets a queue's log decide whether it is empty or unused for a deletion.
+	ConditionalEnds = 13
 )
 
 // Revocations lets the registry record the secrets that were revoked.

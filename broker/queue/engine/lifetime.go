@@ -16,11 +16,16 @@ const firstUseGrace = time.Second
 // lastDeadLettersWait limits how long the end of a queue waits for messages that are about to become dead letters.
 const lastDeadLettersWait = 30 * time.Second
 
+// deletionWait is how long the leader leaves the deletion of a queue to the caller of EndIf.
+const deletionWait = 5 * time.Second
+
 // ending is what the leader knows of the end of a queue's lifetime, beside the log.
 type ending struct {
 	// mu is held while an EndUnused is proposed. A Keep therefore either prevents that command, or follows it in the log.
 	mu    slowlock.Mutex
 	keeps atomic.Uint64 // changed under mu; counts the calls of Keep
+
+	deletedAt atomic.Pointer[time.Time] // see EndIf; may be nil
 
 	deadline   uint64 // guarded by mu; the time of State.KeptUntil that lastExpiry is for
 	lastExpiry uint64 // guarded by mu; the queue waits for the messages that expire up to this queue time
@@ -66,6 +71,9 @@ func (q *Queue) UntilUnused() (wait time.Duration, ok bool) {
 		at, ok = s.KeptUntil()
 		ended = s.Ended()
 	})
+	if at := q.ending.deletedAt.Load(); ended && at != nil {
+		return max(at.Sub(q.o.Clock.Now()), 0), ok
+	}
 	if !ok || ended {
 		return 0, ok
 	}
@@ -136,16 +144,29 @@ func (q *Queue) endUnlessKept(ctx context.Context, keeps uint64, end queue.Comma
 	}
 }
 
-// Keep counts as a use of a queue whose lifetime depends on its use. The code wire.QueueClosing says that it is too
-// late, and the queue is about to be deleted. The other errors are those of Ask.
-func (q *Queue) Keep(ctx context.Context) *wire.Error {
-	if !hasLifetime(q.Policy()) {
+// EndIf ends the queue if it has no message, or no consumer, and reports whether it has ended. The caller then deletes
+// it. The leader does so after deletionWait, in case the caller has failed.
+func (q *Queue) EndIf(ctx context.Context, ifEmpty, ifUnused bool) (bool, *wire.Error) {
+	q.ending.deletedAt.Store(new(q.o.Clock.Now().Add(deletionWait)))
+	_, err := q.Ask(ctx, queue.Command{Kind: queue.EndUnused, IfEmpty: ifEmpty, IfUnused: ifUnused})
+	return read(q, (*queue.State).Ended), err
+}
+
+// Keep counts as a use of a queue whose lifetime depends on its use. A passive one only renews an expiry, and does not
+// keep a queue that has lost its owner. The code wire.QueueClosing says that it is too late, and the queue is about to
+// be deleted. The other errors are those of Ask.
+func (q *Queue) Keep(ctx context.Context, passive bool) *wire.Error {
+	policy := q.Policy()
+	if read(q, (*queue.State).Ended) {
+		return &wire.Error{Code: wire.QueueClosing, Detail: UnusedDetail}
+	}
+	if !hasLifetime(policy) || (passive && (policy.Expires == 0 || read(q, (*queue.State).Ownerless))) {
 		return nil
 	}
 	q.ending.mu.Lock()
 	q.ending.keeps.Add(1)
 	q.ending.mu.Unlock()
-	declares := q.Policy().AutoDelete != 0
+	declares := policy.AutoDelete != 0 && !passive
 	e, err := q.Ask(ctx, queue.Command{Kind: queue.Keep, Declares: declares})
 	if e.Kind == queue.Refused {
 		return &wire.Error{Code: wire.QueueClosing, Detail: UnusedDetail}

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"weida/broker/control"
+	"weida/broker/control/feature"
 	"weida/broker/control/policyfield"
 	"weida/broker/queue"
 )
@@ -67,14 +68,18 @@ func (q *Queue) SetSpec(spec control.QueueSpec, closing bool) (configure queue.C
 	want := queue.Limits{MaxMessages: spec.Limits.Messages, MaxBytes: spec.Limits.Bytes, Closed: closing}
 	var have queue.Limits
 	q.Read(func(s *queue.State) { have = s.Limits() })
-	switch policy := PolicyOf(&spec); {
+	var awaits bool
+	q.Read(func(s *queue.State) { awaits = s.AwaitsTTLByPublish() })
+	policy, present := PolicyOf(&spec), q.Policy()
+	byPublish := (awaits || policy.TTL|present.TTL != 0) && q.proposer.reached(feature.TTLByPublish)
+	switch {
 	case q.Leadership().Local == nil:
 	case have != want:
 		return queue.Command{
 			Kind: queue.Configure, MaxMessages: want.MaxMessages, MaxBytes: want.MaxBytes, Closed: closing,
 		}, false
-	case policy != q.Policy():
-		return queue.Command{Kind: queue.SetPolicy, Policy: &policy}, false
+	case policy != present || (awaits && byPublish):
+		return queue.Command{Kind: queue.SetPolicy, Policy: &policy, TTLByPublish: byPublish}, false
 	}
 	old := q.spec.Swap(&spec)
 	if old.Delivery != spec.Delivery {

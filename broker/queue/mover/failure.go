@@ -18,6 +18,7 @@ type moveFailure struct {
 
 	detail   string         // of the target's error
 	ofTarget bool           // the target has refused, or has not answered
+	circles  bool           // the message would return to a queue in which it has died
 	blocked  *blockedTarget // set if this is the remembered failure of a blocked target
 }
 

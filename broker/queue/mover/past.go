@@ -103,8 +103,10 @@ func (p *deadLetterPlanner) circles(msg *queue.Message, target *control.Queue) *
 		}
 	}
 	if msg.Dead == queue.DeadMaxLength {
-		return failure(wire.Unsafe, "a dropped message would return to the queue %q, and could circle for ever; give this "+
+		f := failure(wire.Unsafe, "a dropped message would return to the queue %q, and could circle for ever; give this "+
 			"queue another dead-letter route, or purge it", target.Metadata.Name)
+		f.circles = true
+		return f
 	}
 	return failure(wire.Unsafe, "a message would return to the queue %q by expiry alone, and would circle for ever; "+
 		"to return it to its consumers, remove the ttl of their queue until it is handled; purge this queue to drop it",

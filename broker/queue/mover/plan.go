@@ -117,7 +117,7 @@ func (p *deadLetterPlanner) selectMessages() {
 		switch {
 		case need.why != nil && route.requesterGone && p.current:
 			p.plan.unawaited = append(p.plan.unawaited, msg.Offset)
-		case need.why != nil && p.isUnroutable(&msg, route):
+		case need.why != nil && (need.drop || p.isUnroutable(&msg, route)):
 			p.plan.unroutable = append(p.plan.unroutable, msg.Offset)
 		case need.why != nil && need.owed == nil:
 			p.wait(1, need.why)
@@ -195,6 +195,7 @@ type messageNeed struct {
 	target *deadLetterTarget // of its next move
 	keep   bool              // it stays after that move
 	why    *moveFailure      // without a target: why it waits
+	drop   bool              // with why: it is dropped instead, because it would only circle
 	owed   []uint64          // with why: the uids of its remaining targets, if the queue is to record them
 }
 
@@ -208,6 +209,7 @@ func (p *deadLetterPlanner) next(msg *queue.Message, route *deadLetterRoute) (ne
 	lacking := 0
 	var refusing []uint64    // the optional targets that are left out because they refuse the message
 	var refusal *moveFailure // of the last of them
+	var circle *moveFailure  // of a target that is left out because the message would circle
 	var awaited []uint64     // the targets that it waits for
 	for i := 0; i < len(route.targets) && (!p.isPreferred(need.target) || lacking < 2); i++ {
 		t := &route.targets[i]
@@ -219,6 +221,9 @@ func (p *deadLetterPlanner) next(msg *queue.Message, route *deadLetterRoute) (ne
 			if need.target == nil || !p.isPreferred(need.target) && p.isPreferred(t) {
 				need.target = t
 			}
+		case obstacle.circles && p.drops && p.view.MayDrop(msg.Offset):
+			circle = obstacle
+			continue
 		case t.optional && (obstacle.blocked == nil || obstacle.blocked.persistent):
 			if obstacle.exceedsLimit() {
 				refusing, refusal = append(refusing, t.Metadata.UID), obstacle
@@ -235,6 +240,8 @@ func (p *deadLetterPlanner) next(msg *queue.Message, route *deadLetterRoute) (ne
 	case need.target != nil:
 		need.keep = lacking > 1 || !safe && !need.target.sufficient
 		need.why = nil
+	case need.why == nil && !safe && circle != nil:
+		return messageNeed{why: circle, drop: true}
 	case need.why == nil && !safe:
 		need.why = p.insufficient(&route.targets[0])
 	case need.why != nil && safe && !route.owed && p.mayOwe(msg, awaited) && p.m.skip(refusing...):

@@ -6,6 +6,7 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/rabbit/amqp/credit"
+	"weida/broker/rabbit/declare"
 	"weida/internal/host/memory"
 )
 
@@ -39,7 +40,7 @@ func (con *consuming) addToFlow(s *subscription, q *control.Queue) {
 	if !o.Urgent && (o.NoAck || count == 0 || count > credit.FirstWindow) { // otherwise the answer changes nothing
 		ctx, cancel := context.WithTimeout(con.ctx, emptyCheckTimeout)
 		defer cancel()
-		counts, _ := declarer.Count(ctx, q, false) // without an answer, the queue may be empty
+		counts, _ := declarer.Count(ctx, q, declare.NoUse) // without an answer, the queue may be empty
 		o.Empty = counts.Ready == 0
 	}
 	con.mu.Lock()

@@ -10,6 +10,7 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/control"
+	"weida/broker/rabbit/declare"
 	"weida/internal/host/wait"
 )
 
@@ -220,7 +221,7 @@ func (s *Server) ackTimeouts(list []*subscription) map[*subscription]time.Durati
 // renewQueue makes the queue with a full name count as used now, if it exists.
 func (s *Server) renewQueue(ctx context.Context, name string) (err error) {
 	if q, exists := s.declarer.ReadQueue(name); exists {
-		_, err = s.declarer.Count(ctx, &q, true)
+		_, err = s.declarer.Count(ctx, &q, declare.PassiveUse)
 	}
 	return err
 }

@@ -100,17 +100,6 @@ func TestImportedPolicyIsAStoredOne(t *testing.T) {
 	})
 }
 
-func TestImportWithPoliciesNeedsItsClusterVersion(t *testing.T) {
-	run(t, 1, func(r rig) {
-		set, err := definitions.Convert([]byte(importedFile), definitions.Options{Replicas: 1})
-		r.Check(err)
-		policy := set.Others[control.KindDefinition][0]
-		if got := r.tryManifest(control.KindDefinition, policy.Name, policy.Spec); !strings.Contains(got, "version 12") {
-			t.Errorf("the policy gets %s", got)
-		}
-	}, version11)
-}
-
 // On RabbitMQ, a policy does not change what an application has to declare.
 func TestDeclaresMatchDespiteImportedPolicies(t *testing.T) {
 	run(t, 1, func(r rig) {

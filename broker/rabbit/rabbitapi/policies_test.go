@@ -8,10 +8,8 @@ import (
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
-	"weida/broker"
 	"weida/broker/api/adminclient"
 	"weida/broker/control"
-	"weida/broker/tests/testhook"
 )
 
 // awaitAnswer waits until a GET has some text.
@@ -32,8 +30,6 @@ func (r rig) awaitStatus(part string) {
 	r.T.Helper()
 	r.Until("the status has "+part, func() bool { return strings.Contains(r.clusterStatus(), part) })
 }
-
-func version11(c *broker.Config) { testhook.Of(c).VersionLimit = 11 }
 
 // storePolicy writes a policy as a manifest does.
 func (r rig) storePolicy(value string) {
@@ -116,15 +112,8 @@ func TestPolicyAppliesToItsDeadLetterQueue(t *testing.T) {
 	})
 }
 
-// runAtBothVersions runs a test where the nodes write the values of policies, and where the registry computes them.
-func runAtBothVersions(t *testing.T, nodes int, body func(rig)) {
-	t.Parallel()
-	t.Run("version 11", func(t *testing.T) { run(t, nodes, body, version11) })
-	t.Run("newest", func(t *testing.T) { run(t, nodes, body) })
-}
-
 func TestClusterCompletesPolicies(t *testing.T) {
-	runAtBothVersions(t, 3, func(r rig) {
+	run(t, 3, func(r rig) {
 		r.ask("root", "PUT queues/%2F/q").has(201)
 		r.storePolicy(`{"pattern":"","definition":{"max-length":5,"alternate-exchange":"other"}}`)
 		r.awaitAnswer("queues/%2F/q", `"policy":"p"`)
@@ -156,23 +145,8 @@ func TestClusterCompletesPolicies(t *testing.T) {
 	})
 }
 
-func TestBelowVersion12NoPolicyDeletesABacklog(t *testing.T) {
-	run(t, 1, func(r rig) {
-		r.connect("root", "/").fill("backlog", 1, nil)
-		time.Sleep(2 * time.Second)
-		r.storePolicy(`{"pattern":"","definition":{"message-ttl":1000}}`)
-		time.Sleep(2 * time.Second)
-		r.applyManifest(control.KindQueue, "backlog", r.queueNamed("backlog").Spec)
-		time.Sleep(12 * time.Second)
-		r.ask("root", "GET queues/%2F/backlog").has(200, `"messages":1`)
-		r.logged(1, "cannot take the values of its policies")
-		r.ask("root", "DELETE queues/%2F/backlog/contents").has(204)
-		r.Until("the queue has its policy", func() bool { return r.queueNamed("backlog").Spec.Delivery.TTL != 0 })
-	}, version11)
-}
-
 func TestPolicyDoesNotExpireAQueueThatIsBeingRestored(t *testing.T) {
-	runAtBothVersions(t, 1, func(r rig) {
+	run(t, 1, func(r rig) {
 		r.applyQueue("q", control.QueueSpec{Lifetime: control.LoadingLifetime})
 		r.storePolicy(`{"pattern":"","definition":{"expires":60000}}`)
 		time.Sleep(3 * time.Second)
@@ -185,7 +159,7 @@ func TestPolicyDoesNotExpireAQueueThatIsBeingRestored(t *testing.T) {
 }
 
 func TestOldExportBringsBackNoDeletedPolicy(t *testing.T) {
-	runAtBothVersions(t, 1, func(r rig) {
+	run(t, 1, func(r rig) {
 		r.do("PUT queues/%2F/q", `PUT policies/%2F/p {"pattern":"","definition":{"max-length":5}}`)
 		exported := r.queueNamed("q").Spec
 		r.do("DELETE policies/%2F/p")
@@ -197,7 +171,7 @@ func TestOldExportBringsBackNoDeletedPolicy(t *testing.T) {
 }
 
 func TestDeletedPolicyLeavesTheEarlierRoutes(t *testing.T) {
-	runAtBothVersions(t, 1, func(r rig) {
+	run(t, 1, func(r rig) {
 		r.do("PUT queues/%2F/dead", "PUT queues/%2F/q.before", "PUT queues/%2F/q.after", "PUT exchanges/%2F/dlx")
 		values := control.DefaultValues{Delivery: control.DeliveryPolicy{DeadLetterQueue: "dead"}}
 		r.applyManifest(control.KindQueueDefaults, "d", control.QueueDefaultsSpec{Match: "q.defaults", Queue: values})
@@ -219,7 +193,7 @@ func TestDeletedPolicyLeavesTheEarlierRoutes(t *testing.T) {
 }
 
 func TestManifestCannotBendOrBlockAPolicy(t *testing.T) {
-	runAtBothVersions(t, 1, func(r rig) {
+	run(t, 1, func(r rig) {
 		r.do("PUT queues/%2F/q", `PUT policies/%2F/p {"pattern":"","definition":{"dead-letter-exchange":""}}`)
 		spec := r.queueNamed("q").Spec
 		spec.Delivery.DeadLetterRoutingKey = "secret"

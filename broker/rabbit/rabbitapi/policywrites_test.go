@@ -35,7 +35,7 @@ func (r rig) wantDelivery(name string, want control.DeliveryPolicy) {
 }
 
 func TestPolicyComesWithTheFirstWrite(t *testing.T) {
-	runAtBothVersions(t, 1, func(r rig) {
+	run(t, 1, func(r rig) {
 		r.applyDefaults("*", control.DeliveryPolicy{MaxLength: 5, MaxLengthBytes: 9000, RejectPublish: true})
 		r.putPolicy("p", `{"alternate-exchange":"x","dead-letter-exchange":"x","max-length":1000,"overflow":"drop-head"}`)
 		app := r.connect("root", "/")
@@ -65,7 +65,7 @@ func TestPolicyComesWithTheFirstWrite(t *testing.T) {
 }
 
 func TestManifestLiftsNoPolicy(t *testing.T) {
-	runAtBothVersions(t, 1, func(r rig) {
+	run(t, 1, func(r rig) {
 		r.putPolicy("p", `{"max-length":5}`)
 		r.applyManifest(control.KindQueue, "q", control.QueueSpec{})
 		exported := r.queueNamed("q").Spec
@@ -139,7 +139,7 @@ func TestDeletedPolicyLeavesWhatTheQueueStates(t *testing.T) {
 }
 
 func TestQueueWithGroupsTakesAPolicyWithoutItsLengths(t *testing.T) {
-	runAtBothVersions(t, 1, func(r rig) {
+	run(t, 1, func(r rig) {
 		app, groups := r.connect("root", "/"), amqp091.Table{"x-weida-group-concurrency": 1}
 		app.fill("q.before", 0, groups)
 		for _, overflow := range []string{"drop-head", "reject-publish-dlx"} {
@@ -155,7 +155,7 @@ func TestQueueWithGroupsTakesAPolicyWithoutItsLengths(t *testing.T) {
 }
 
 func TestQueueWithGroupsTakesLengthsAsLimits(t *testing.T) {
-	runAtBothVersions(t, 1, func(r rig) {
+	run(t, 1, func(r rig) {
 		app := r.connect("root", "/")
 		own := amqp091.Table{"x-weida-group-concurrency": 1, "x-overflow": "reject-publish", "x-max-length": 5}
 		app.fill("q.amqp", 0, own)

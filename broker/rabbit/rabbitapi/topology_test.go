@@ -351,31 +351,6 @@ func TestDefaultsDoNotUndoAPolicy(t *testing.T) {
 	})
 }
 
-func TestBelowVersion12PolicyCutsNoHistoryAndDeletesNoBacklog(t *testing.T) {
-	run(t, 1, func(r rig) {
-		app, stream := r.connect("root", "/"), amqp091.Table{"x-queue-type": "stream"}
-		app.fill("full", 1, stream)
-		app.fill("empty", 0, stream)
-		app.fill("backlog", 1, nil)
-		time.Sleep(2 * time.Second)
-		r.unchanged(func() {
-			r.ask("root", `PUT policies/%2F/p {"pattern":"","definition":{"message-ttl":1000}}`).has(400, "backlog")
-			r.ask("root", `PUT policies/%2F/p {"pattern":"","definition":{"max-age":"1s"}}`).has(400, "full")
-			r.ask("root", `PUT policies/%2F/p {"pattern":"","definition":{"max-length-bytes":1}}`).has(400, "full")
-		})
-		r.ask("root", `PUT policies/%2F/f {"pattern":"^f","definition":{"max-age":"30D","max-length-bytes":9000}}`).has(201)
-		r.ask("root", "GET queues/%2F/full?columns=messages,policy").is(`{"policy":"f","messages":1}`)
-		r.ask("root", `PUT policies/%2F/p {"pattern":"^e","definition":{"max-age":"1h"}}`).has(201)
-		r.ask("root", `PUT policies/%2F/ttl {"pattern":"","definition":{"message-ttl":60000}}`).has(201)
-		app.fill("even later", 0, stream)
-		for _, name := range []string{"empty", "even later"} {
-			if h := r.queueNamed(name).Spec.History; h.Age != control.Duration(time.Hour) {
-				r.T.Errorf("%s has %+v", name, h)
-			}
-		}
-	}, version11)
-}
-
 func TestPublishAndGet(t *testing.T) {
 	run(t, 1, func(r rig) {
 		r.addOwner("shop")

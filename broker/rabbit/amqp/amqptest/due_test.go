@@ -10,14 +10,11 @@ import (
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
-	"weida/broker"
 	"weida/broker/api/adminclient"
 	"weida/broker/api/status"
 	"weida/broker/client"
 	"weida/broker/control"
-	"weida/broker/control/feature"
 	"weida/broker/queue/mover"
-	"weida/broker/tests/testhook"
 	"weida/broker/wire"
 	"weida/broker/wire/routing"
 	"weida/fuzz/testbed/inprocess"
@@ -379,29 +376,4 @@ func requeueKeepsTheOrderOfDueTimes(h hostRig) {
 	next := h.subscribe(h.ch, "q")
 	h.Check(ch.Close())
 	h.expect(next, true, upTo(6)...)
-}
-
-// Below the version, a message waits in its queue. It arrives there after the version has risen.
-func TestDelayedMessagesArriveAcrossTheRiseOfTheVersion(t *testing.T) {
-	t.Parallel()
-	virtual.Test(t, func(t *testing.T) {
-		r := start(t, 1, func(c *broker.Config) { testhook.Of(c).VersionLimit = feature.DelayQueues - 1 })
-		h := hostRig{rig: r, conn: r.connect(0)}
-		h.ch = r.channel(h.conn)
-		h.declare("q", true, nil)
-		h.delayed("later", "q")
-		h.publisher(h.conn).store("later", "q", delayedBy(1, 20_000))
-		if n := h.Live("q").Delayed; n != 1 || len(h.Any().Registry().Queues) != 1 {
-			t.Fatalf("the queue has %d delayed messages", n)
-		}
-		testhook.Of(&r.Configs[0]).VersionLimit = 0
-		r.Restart(0)
-		p := r.publisher(r.connect(0))
-		p.store("later", "q", delayedBy(2, 30_000))
-		p.store("later", "q", delayedBy(0, 1000))
-		if n := h.Live("q").Delayed; n != 1 {
-			t.Fatalf("the queue has %d delayed messages", n)
-		}
-		r.expect(r.subscribe(p.Channel, "q"), false, 0, 1, 2)
-	})
 }

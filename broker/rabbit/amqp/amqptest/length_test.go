@@ -317,7 +317,7 @@ func TestOtherDeadLettersWait(t *testing.T) {
 			{argExchange: "absent"},
 			{argExchange: "alternate"},
 			{argExchange: "", argKey: "absent"},
-			{argExchange: ""},
+			{argExchange: "", "x-dead-letter-strategy": "at-least-once"},
 			{argExchange: "unbound", "x-dead-letter-strategy": "at-least-once"},
 			{argExchange: "unbound", argTTL: 0},
 		} {

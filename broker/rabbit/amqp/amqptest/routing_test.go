@@ -121,8 +121,8 @@ func TestDroppedMessageDoesNotCircle(t *testing.T) {
 		p := r.publisher(conn)
 		p.store("", "latest", amqp091.Publishing{})
 		p.store("", "latest", amqp091.Publishing{})
-		r.Until("the status says why", func() bool { return strings.Contains(r.Live("latest").DeadLetterTrouble, "circle") })
-		if l := r.Live("latest"); l.In != 2 || l.Ready != 1 || l.Dead != 1 {
+		time.Sleep(time.Minute)
+		if l := r.Live("latest"); l.In != 2 || l.Ready != 1 || l.Dead != 0 || l.Dropped != 1 {
 			t.Errorf("the counts are %+v", l)
 		}
 	})

@@ -1,0 +1,67 @@
+package amqptest
+
+import (
+	"testing"
+	"time"
+
+	amqp091 "github.com/rabbitmq/amqp091-go"
+
+	"weida/fuzz/testbed/virtual"
+)
+
+// Once the owner of a temporary queue is gone, only a real declare keeps the queue.
+
+func TestLookKeepsNoQueueOfADeadWorker(t *testing.T) {
+	t.Parallel()
+	for name, look := range map[string]func(*amqp091.Channel){
+		"passive declare": func(ch *amqp091.Channel) { _, _ = ch.QueueDeclarePassive("dies", false, true, false, false, nil) },
+		"get":             func(ch *amqp091.Channel) { _, _, _ = ch.Get("dies", false) },
+	} {
+		virtual.Run(t, name, func(t *testing.T) {
+			r := start(t, 3)
+			lives, dies := r.startWorker(1, "lives", false), r.startWorker(2, "dies", false)
+			monitor := r.connect(0)
+			p := r.publisher(r.connect(0))
+			r.Check(dies.socket.Close())
+			for round := range 5 {
+				time.Sleep(1500 * time.Millisecond)
+				look(r.channel(monitor))
+				time.Sleep(100 * time.Millisecond)
+				p.spread(round*jobKeys, (round+1)*jobKeys)
+				r.wantJobs(round*jobKeys, (round+1)*jobKeys, lives, hashWorker{})
+			}
+			r.wantException(errorOf(declarePassive(r, monitor, "dies")), amqp091.NotFound, "dies")
+		})
+	}
+}
+
+func TestGetFromTheQueueOfADeadWorkerFindsNone(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r := start(t, 1)
+		r.Check(r.startWorker(0, "dies", false).socket.Close())
+		time.Sleep(time.Second)
+		_, _, err := r.channel(r.connect(0)).Get("dies", false)
+		r.wantException(err, amqp091.NotFound, "dies")
+
+		ch := r.channel(r.connect(0))
+		r.Check(errorOf(ch.QueueDeclare("dies", false, true, false, false, nil)))
+		time.Sleep(time.Minute)
+		r.wantNoneReady(ch, "dies")
+	})
+}
+
+func TestPassiveDeclareRenewsAnExpiry(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r := start(t, 1)
+		conn := r.connect(0)
+		r.Check(errorOf(r.channel(conn).QueueDeclare("q", false, true, false, false, amqp091.Table{"x-expires": 120_000})))
+		for range 5 {
+			time.Sleep(time.Minute)
+			r.Check(errorOf(declarePassive(r, conn, "q")))
+		}
+		time.Sleep(3 * time.Minute)
+		r.wantException(errorOf(declarePassive(r, conn, "q")), amqp091.NotFound, "q")
+	})
+}
