@@ -24,14 +24,15 @@ func (n *Node) ApplyQueue(ctx context.Context, name string, spec control.QueueSp
 }
 
 func (n *Node) putQueue(ctx context.Context, verb control.Verb, name string, spec control.QueueSpec) error {
+	m := control.Mutation{Verb: verb, Kind: control.KindQueue, Name: name, Queue: &spec}
 	if spec.Replicas == 0 {
 		if err := n.ops.AwaitNodes(ctx); err != nil {
 			return err
 		}
 		n.ops.CatchUp(ctx) // without a leader the mutation fails too, and says why
-		n.ops.ReadState(func(s *control.State) { spec.Replicas, _ = s.DefaultReplicas(name, &spec) })
+		n.ops.ReadState(func(s *control.State) { s.ResolveReplicas(&m) })
 	}
-	result, err := n.Mutate(ctx, control.Mutation{Verb: verb, Kind: control.KindQueue, Name: name, Queue: &spec})
+	result, err := n.Mutate(ctx, m)
 	if err == nil && result.Err != nil {
 		return result.Err
 	}

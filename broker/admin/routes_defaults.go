@@ -24,7 +24,8 @@ var (
 			"stays exact; needs the role admin",
 	}
 	paramFallbackReplicas = httpapi.Param{
-		Name: "fallbackReplicas", Doc: "with defaults=1: the replicas if neither the spec nor a default has them",
+		Name: "fallbackReplicas", Doc: "with defaults=1: the replicas if neither the spec nor a default has them, as far " +
+			"as the cluster has nodes",
 	}
 )
 
@@ -64,8 +65,10 @@ func (s *resourceRoutes) askForDefaults(c *httpapi.Call, m *control.Mutation) er
 	keep := strings.FieldsFunc(c.Query[paramKeep.Name], func(r rune) bool { return r == ',' })
 	if text, ok := c.Query[paramFallbackReplicas.Name]; m.Queue.Replicas != 0 {
 		keep = append(keep, "replicas")
-	} else if m.Queue.Replicas, err = strconv.Atoi(text); ok && err != nil {
+	} else if m.WantedReplicas, err = strconv.Atoi(text); ok && err != nil {
 		return httpapi.Bad("fallbackReplicas is a whole number, not %q", status.Clip(text))
+	} else if invalid := control.ValidateQueue("any", control.QueueSpec{Replicas: m.WantedReplicas}); invalid != nil {
+		return httpapi.Bad("fallbackReplicas is not valid: %s", invalid.Message)
 	}
 	m.Defaults = &control.TakeDefaults{Keep: slices.Compact(slices.Sorted(slices.Values(keep)))}
 	return nil

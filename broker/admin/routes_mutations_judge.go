@@ -108,8 +108,7 @@ func (s *resourceRoutes) resolveQueue(c *httpapi.Call, m *control.Mutation) (not
 	}
 	s.node.ReadState(func(state *control.State) {
 		if m.Queue.Replicas == 0 {
-			m.Queue = new(*m.Queue)
-			m.Queue.Replicas, notice = state.DefaultReplicas(m.Name, m.Queue)
+			notice = state.ResolveReplicas(m)
 		}
 		keepPriorityLevels(state, m)
 		if m.Verb == control.Apply && m.Expected == nil && !isInProcess(c) && state.Version() > 0 {

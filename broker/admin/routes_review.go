@@ -100,8 +100,7 @@ func judgeAndApply(m control.Mutation, fate harm.Fate, facts harm.Facts) []statu
 		return nil
 	}
 	if m.Queue != nil && m.Queue.Replicas == 0 {
-		m.Queue = new(*m.Queue)
-		m.Queue.Replicas, _ = state.DefaultReplicas(m.Name, m.Queue)
+		state.ResolveReplicas(&m)
 	}
 	keepPriorityLevels(state, &m)
 	m = state.WithPolicies(m)

@@ -54,7 +54,7 @@ func CheckRunningMembers(ctx context.Context, dir datadir.Dir, id *endpoint.Iden
 		return nil
 	}
 	return fmt.Errorf("the cluster still runs at version %d (%s), and this build needs version %d; nothing was "+
-		"changed; either upgrade every node to release 0.7.0 first, or stop all nodes and then start them with this build",
+		"changed; either upgrade every node to release 0.8.0 first, or stop all nodes and then start them with this build",
 		version, strings.Join(running, ", "), control.MinClusterVersion)
 }
 

@@ -64,6 +64,7 @@ func (s *State) mutateValid(m *Mutation) Result {
 		if err != nil {
 			return o.result(false, err)
 		}
+		taken = taken.wanting(m.wantedAfter(o.queue))
 	}
 	if o.meta == nil {
 		return s.create(m, taken).result(true, nil)
@@ -78,7 +79,8 @@ func (s *State) mutateValid(m *Mutation) Result {
 	if marks {
 		o.queue.Spec.markInherited()
 	}
-	if !specChanged && setBy == o.status.SetBy {
+	statesReplicas := o.queue != nil && o.queue.taken().WantedReplicas != 0 && (taken == nil || taken.WantedReplicas == 0)
+	if !specChanged && setBy == o.status.SetBy && !statesReplicas {
 		s.addSetter(o, m.By)
 		if marks {
 			s.history.bumpVersion(o)
@@ -191,7 +193,7 @@ func (s *State) create(m *Mutation, taken *TakenDefaults) object {
 	}
 	s.put(o)
 	s.history.record(Added, o)
-	if o.queue != nil && len(m.Want) == o.queue.Spec.Replicas && s.nodes.spotsFlaw(KindQueue, m.Want, nil) == "" {
+	if o.queue != nil && len(m.Want) == o.queue.Spec.Replicas && s.nodes.spotsFlaw(KindQueue, m.Want, nil, false) == "" {
 		s.placements.placeQueue(&Place{Want: m.Want}, o, &s.nodes, &s.history)
 	}
 	return o

@@ -228,7 +228,7 @@ func (g *Cluster) place(c *Place, nodes *nodeTable, index uint64) Result {
 	case g.Step == Switching:
 		return refuse(Conflict, "its members are being switched; the next decision comes when that is done")
 	}
-	if why := nodes.spotsFlaw(KindCluster, c.Want, g.Replicas); why != "" {
+	if why := nodes.spotsFlaw(KindCluster, c.Want, g.Replicas, false); why != "" {
 		return refuse(Invalid, "%s", why)
 	}
 	rows, _ := nodes.relocate(g.Replicas, c.Want, index)

@@ -65,7 +65,8 @@ func commands() []Command {
 	mutation := filled[Mutation]()
 	// A command is complete without its extension block, so these have none. Other tests cover its fields.
 	mutation.CutHistory, mutation.IgnoreQuotas, mutation.AbsentNodes = false, false, nil
-	mutation.Revoked = nil // see revocation_test.go
+	mutation.Revoked = nil      // see revocation_test.go
+	mutation.WantedReplicas = 0 // see defaultreplicas_test.go
 	mutation.By, mutation.Queue.Compression, mutation.Queue.Deduplication = "", "", Deduplication{}
 	mutation.Queue.Delivery = mutation.Queue.Delivery.withoutExchange()
 	*mutation.Queue = policyNumbers.Without(*mutation.Queue)

@@ -1,34 +1,216 @@
 package control
 
-import "fmt"
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"weida/broker/control/feature"
+	"weida/broker/wire/routing"
+	"weida/internal/varint"
+)
+
+// A queue that states no replicas gets as many as the cluster has nodes for. If those are fewer than it wants, the
+// registry records the rest in TakenDefaults.WantedReplicas, and raises its spec in the entry that makes room.
 
 // ReplicasDefault is the number of replicas of a new queue that states none, if the cluster has that many nodes.
 const ReplicasDefault = 3
 
-// DefaultReplicas returns the replicas of a queue whose spec states none. A node resolves them before it proposes the
-// spec, because a logged 0 means 1. notice says why a new queue gets fewer than the cluster could give it, or is "".
-func (s *State) DefaultReplicas(name string, spec *QueueSpec) (replicas int, notice string) {
-	if q := s.queues[name]; q != nil {
-		return q.Spec.Replicas, ""
+// ReplicasUnknown is the TakenDefaults.WantedReplicas of a queue that had one replica before feature.WantedReplicas. It
+// may have stated that, so it keeps it.
+const ReplicasUnknown = 1
+
+// ResolveReplicas completes the mutation of a queue whose spec states no replicas. A node calls it before it proposes
+// the mutation, because a logged 0 means 1. m.WantedReplicas replaces ReplicasDefault, unless it is 0. notice says why
+// a new queue gets fewer replicas than the cluster could give it, or is "".
+func (s *State) ResolveReplicas(m *Mutation) (notice string) {
+	m.Queue = new(*m.Queue)
+	if q := s.queues[m.Name]; q != nil {
+		m.Queue.Replicas = q.Spec.Replicas
+		m.WantedReplicas = q.taken().WantedReplicas
+		return ""
 	}
-	nodes, pins := s.nodes.placeable(), len(spec.Placement.Nodes)
+	m.Queue.Replicas, m.WantedReplicas, notice = s.newReplicas(m)
+	if d := s.defaults.matching(m.Name); d != nil && m.Defaults != nil && m.Defaults.Restored == nil &&
+		s.takesDefaults(m.Name, m.Queue) && !slices.Contains(m.Defaults.Keep, pathReplicas) {
+		m.WantedReplicas = cmp.Or(d.Spec.valuesFor(m.Queue).Replicas, m.WantedReplicas)
+	}
+	if m.WantedReplicas <= m.Queue.Replicas || s.ClusterVersion() < feature.WantedReplicas {
+		m.WantedReplicas = 0
+	}
+	return notice
+}
+
+// newReplicas returns the replicas that a new queue gets now, and those that it wants.
+func (s *State) newReplicas(m *Mutation) (replicas, wanted int, notice string) {
+	nodes, pins := s.nodes.forNewQueue(), len(m.Queue.Placement.Nodes)
 	const one = "it has one replica, as %s, so it is lost with its node's disk; stating 1 ends this warning"
-	switch target := s.queues[spec.Delivery.DeadLetterQueue]; {
-	case spec.IsExclusive():
-		return 1, ""
+	switch target := s.queues[m.Queue.Delivery.DeadLetterQueue]; {
+	case m.Queue.IsExclusive():
+		return 1, 0, ""
+	case m.WantedReplicas != 0:
+		return fitReplicas(m.WantedReplicas, nodes), m.WantedReplicas, ""
 	case pins > 1:
-		return max(pins, ReplicasDefault), ""
-	case nodes < ReplicasDefault:
-		return 1, ""
+		return max(pins, ReplicasDefault), 0, ""
+	case pins == 1 && nodes < ReplicasDefault:
+		return 1, 0, ""
 	case pins == 1:
-		return 1, fmt.Sprintf(one, "it is pinned to one node")
-	case target != nil && target.Spec.Replicas == 1 && !target.Spec.IsExclusive() &&
-		target.Metadata.DeletionTimestamp == 0:
-		return 1, fmt.Sprintf(one, fmt.Sprintf("its dead-letter queue %q has", target.Metadata.Name))
+		return 1, 0, fmt.Sprintf(one, "it is pinned to one node")
+	case nodes >= ReplicasDefault && target.limitsSources() && target.Spec.Replicas == 1:
+		return 1, ReplicasDefault, fmt.Sprintf(one, fmt.Sprintf("its dead-letter queue %q has", target.Metadata.Name))
 	}
-	replicas = ReplicasDefault
-	for source := range s.deadLetters[name] { // a dead-letter queue needs as many as they have
-		replicas = max(replicas, min(s.queues[source].Spec.Replicas, nodes))
+	wanted = ReplicasDefault
+	for source := range s.deadLetters[m.Name] { // a dead-letter queue needs as many as they have
+		wanted = max(wanted, min(s.queues[source].Spec.Replicas, nodes))
 	}
-	return replicas, ""
+	return fitReplicas(wanted, nodes), wanted, ""
+}
+
+// fitReplicas returns how many of the wanted replicas a queue gets on some nodes. A further replica that makes their
+// number even would tolerate no further failure.
+func fitReplicas(wanted, nodes int) int {
+	if wanted <= nodes {
+		return wanted
+	}
+	return max(nodes-1, 0) | 1
+}
+
+// limitsSources reports whether the queues that send dead letters to q may have at most its replicas. q may be nil.
+func (q *Queue) limitsSources() bool {
+	return q != nil && !q.Spec.IsExclusive() && q.Metadata.DeletionTimestamp == 0
+}
+
+// placeable counts the nodes that take replicas.
+func (t *nodeTable) placeable() (count int) {
+	for _, n := range t.byName {
+		if n.Metadata.DeletionTimestamp == 0 && (n.Counts() || n.Status.Voter) {
+			count++
+		}
+	}
+	return count
+}
+
+// forNewQueue is placeable with the nodes that are joining or being replaced, as far as those are a minority.
+func (t *nodeTable) forNewQueue() int {
+	staying := 0
+	for _, n := range t.byName {
+		staying += rank(n.Metadata.DeletionTimestamp == 0)
+	}
+	return max(min(staying, 2*t.placeable()-1), 0)
+}
+
+// growQueues gives queues the wanted replicas for which an entry has made room. nodes is placeable before the entry.
+func (s *State) growQueues(c Command, nodes int, res *Result) {
+	var candidates []*Queue
+	switch q := res.Queue; {
+	case s.nodes.placeable() > nodes:
+		candidates = s.ordered
+	case !res.Changed || c.Mutation == nil || q == nil:
+	case q.Metadata.Generation > 1 && len(s.deadLetters[q.Metadata.Name]) > 0:
+		candidates = s.ordered
+	default:
+		candidates = []*Queue{s.queues[q.Metadata.Name]}
+	}
+	for _, q := range candidates {
+		if replicas := s.replicasWithRoute(q); replicas > q.Spec.Replicas {
+			s.grow(q, replicas)
+			res.otherQueues = new(append(*cmp.Or(res.otherQueues, new([]uint64)), q.Metadata.UID))
+		}
+	}
+}
+
+// replicasAlone returns the replicas that a queue can have now, apart from its dead-letter queue. A queue that is
+// being restored keeps the spec that the restore expects.
+func (s *State) replicasAlone(q *Queue) int {
+	t := q.Status.Defaults
+	if t == nil || t.WantedReplicas <= q.Spec.Replicas || q.Metadata.DeletionTimestamp != 0 || q.Spec.Restoring ||
+		q.Spec.Lifetime == LoadingLifetime {
+		return q.Spec.Replicas
+	}
+	return max(q.Spec.Replicas, fitReplicas(t.WantedReplicas, s.nodes.placeable()))
+}
+
+// replicasWithRoute limits replicasAlone to what the chain of dead-letter queues can have.
+func (s *State) replicasWithRoute(q *Queue) int {
+	replicas := s.replicasAlone(q)
+	for chain := []*Queue{q}; replicas > q.Spec.Replicas; {
+		target := s.queues[chain[len(chain)-1].Spec.Delivery.DeadLetterQueue]
+		if !target.limitsSources() || target.Spec.Replicas >= replicas || slices.Contains(chain, target) {
+			break
+		}
+		replicas = min(replicas, s.replicasAlone(target))
+		chain = append(chain, target)
+	}
+	return replicas
+}
+
+func (s *State) grow(q *Queue, replicas int) {
+	q.Spec.Replicas = replicas
+	if declared, differs := s.declared[q.Metadata.UID]; differs {
+		declared.Replicas = replicas
+		s.declared[q.Metadata.UID] = declared
+	}
+	if replicas == q.taken().WantedReplicas {
+		q.Status.Defaults = q.Status.Defaults.wanting(0)
+	}
+	q.Metadata.Generation++
+	s.history.bumpVersion(q.object())
+}
+
+// wantedAfter returns the TakenDefaults.WantedReplicas that the mutation of a queue leaves. old may be nil. Programs
+// write back the spec that they have read, so a stated number counts only if it is another one.
+func (m *Mutation) wantedAfter(old *Queue) int {
+	spec := m.Queue.WithDefaults()
+	switch {
+	case len(spec.Placement.Nodes) == 1:
+	case old == nil && m.Defaults != nil && m.Defaults.Restored != nil:
+		return m.Defaults.Restored.WantedReplicas
+	case old == nil && m.WantedReplicas > spec.Replicas:
+		return m.WantedReplicas
+	case old == nil || old.Spec.Replicas != spec.Replicas:
+	case old.taken().WantedReplicas != ReplicasUnknown || m.WantedReplicas == ReplicasUnknown:
+		return old.taken().WantedReplicas
+	}
+	return 0
+}
+
+// wanting returns a copy with other WantedReplicas, or nil if there is nothing to say. t may be nil.
+func (t *TakenDefaults) wanting(replicas int) *TakenDefaults {
+	c := *cmp.Or(t, new(TakenDefaults))
+	c.WantedReplicas = replicas
+	return c.clone()
+}
+
+// markUnknownReplicas is part of the entry that raises the cluster to feature.WantedReplicas.
+func (s *State) markUnknownReplicas() {
+	for _, q := range s.ordered {
+		taken := q.taken()
+		stated := slices.Contains(taken.Kept, pathReplicas) || slices.Contains(taken.Fields, pathReplicas)
+		isOwn := q.Spec.IsExclusive() || q.Spec.Delays || routing.IsReplyQueue(q.Metadata.Name)
+		if q.Spec.Replicas == 1 && !stated && !isOwn && len(q.Spec.Placement.Nodes) == 0 {
+			q.Status.Defaults = q.Status.Defaults.wanting(ReplicasUnknown)
+			s.history.bumpVersion(q.object())
+		}
+	}
+}
+
+func (m *Mutation) writeWantedReplicas(add func([]byte)) {
+	if m.WantedReplicas != 0 {
+		add(varint.Append(nil, uint64(m.WantedReplicas)))
+	}
+}
+
+func (d *decoder) wantedReplicas() int {
+	n := int(d.Uint())
+	if n == 0 {
+		d.Fail("the wanted replicas are 0")
+	}
+	return n
+}
+
+func validateWanted(replicas int, refuse refuseField) *Error {
+	if replicas < 0 || replicas == 2 || replicas > ReplicasMax {
+		return refuse("wantedReplicas", "%d replicas are wanted, and a queue has 1, or 3 to %d", replicas, ReplicasMax)
+	}
+	return nil
 }

@@ -14,8 +14,6 @@ import (
 
 const (
 	fieldDelays = "spec.delays"
-	// delayReplicas is the number of replicas of a delay queue in a cluster with enough nodes.
-	delayReplicas = 3
 	// delayQueueExpiry is how long an empty delay queue waits for another exchange.
 	delayQueueExpiry = Duration(time.Minute)
 	// DelayedNameMax limits the name of a delayed exchange, so that its queue has a valid one.
@@ -97,7 +95,7 @@ func (r *LeaderReconciler) delayQueues(s *State) outcome {
 			first = &m
 		}
 	}
-	replicas := s.replicasOfDelayQueues()
+	replicas := fitReplicas(ReplicasDefault, s.nodes.forNewQueue())
 	for uid := range s.index.delayedExchanges {
 		name := s.exchanges.get(uid).Metadata.Name
 		if len(name) <= DelayedNameMax && s.queues[routing.DelayQueue(name)] == nil {
@@ -120,19 +118,6 @@ func (r *LeaderReconciler) delayQueues(s *State) outcome {
 	first.Kind = KindQueue
 	first.At = max(r.now, 1)
 	return outcome{command: &Command{Mutation: first}}
-}
-
-func (s *State) replicasOfDelayQueues() int {
-	n := 0
-	for _, node := range s.nodes.byName {
-		if node.Status.State != NodeJoining && node.Metadata.DeletionTimestamp == 0 {
-			n++
-		}
-	}
-	if n < delayReplicas {
-		return 1
-	}
-	return delayReplicas
 }
 
 // wantedDelaySpec gives a delay queue fewer replicas only once the operator has done so with all other queues.

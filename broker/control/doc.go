@@ -89,7 +89,7 @@
 //     must not reach the dead-letter exchange of a policy of /, so its queues are marked as exempt when it creates
 //     them. A declare within a host that is created or has policies belongs to that host, through whichever host it
 //     comes.
-//   - A policy's time to live spares the messages that are present. The queue's log records from which offset it holds.
+//   - A policy's time to live spares the messages that are present. The queue's log records each change of it.
 //   - An effective spec can be written back. Its field policies has the policies' names and keys, and the declared
 //     values of those keys. The registry takes the declare from that, so exports, backups and editors need no rule of
 //     their own. If a new queue names a policy that its host lacks, and no other matches, the registry stores one for

@@ -39,6 +39,9 @@ func (c *Command) extensions() []extensionField {
 			{105, "the spec of an issuer", once, m.writeIssuer, m.readIssuer},
 			{140, "the spec of a definition", once, m.writeDefinition, m.readDefinition},
 			{190, "a revocation", repeated, m.writeRevoked, m.readRevoked},
+			{200, "the wanted replicas", once, m.writeWantedReplicas, func(d *decoder) {
+				m.WantedReplicas = d.wantedReplicas()
+			}},
 			ignoreQuotasField(101, &m.IgnoreQuotas),
 			absentNodesField(125, &m.AbsentNodes),
 		}, queueFields.inCommand(m.Queue), connectorFields.inCommand(m.Connector), clientFields.inCommand(m.Client))

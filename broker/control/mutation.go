@@ -75,6 +75,8 @@ type Mutation struct {
 	Definition *DefinitionSpec `json:"definition,omitempty"`
 	// Revoked goes with the verb Remember. It needs cluster version 12.
 	Revoked []Revocation `json:"revoked,omitempty"`
+	// WantedReplicas is the TakenDefaults.WantedReplicas of a queue; see ResolveReplicas. It needs cluster version 13.
+	WantedReplicas int `json:"wantedReplicas,omitempty"`
 }
 
 // kindRules has the rules for the mutations of a kind that is placed on no node.

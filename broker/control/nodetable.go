@@ -266,7 +266,7 @@ func (t *nodeTable) readyToSwitch(rows []Replica, have []Member) bool {
 }
 
 // spotsFlaw returns what is wrong with the nodes of a decision, or "".
-func (t *nodeTable) spotsFlaw(k Kind, want []Spot, rows []Replica) string {
+func (t *nodeTable) spotsFlaw(k Kind, want []Spot, rows []Replica, onJoining bool) string {
 	voters, leads := 0, 0
 	for i, w := range want {
 		n := t.get(w.Number)
@@ -276,7 +276,7 @@ func (t *nodeTable) spotsFlaw(k Kind, want []Spot, rows []Replica) string {
 			return fmt.Sprintf("there is no node %d", w.Number)
 		case n.Metadata.DeletionTimestamp != 0 && !here:
 			return fmt.Sprintf("node %d is being removed", w.Number)
-		case n.Status.Disk == "" && !here:
+		case n.Status.Disk == "" && !here && !onJoining:
 			return fmt.Sprintf("node %d has not registered yet", w.Number)
 		case slices.ContainsFunc(want[:i], func(o Spot) bool { return o.Number == w.Number }):
 			return fmt.Sprintf("node %d is named twice: replicas are on distinct nodes", w.Number)

@@ -49,7 +49,7 @@ func TestPlacementPart(t *testing.T) {
 	for number := range uint64(2) {
 		h.index++
 		c := &Place{Kind: KindConnector, UID: 7, Epoch: number, Want: []Spot{{Number: number + 1}}}
-		if res := table.place(c, o, nodes, h); res.Err != nil {
+		if res := table.place(c, o, nodes, h, false); res.Err != nil {
 			t.Fatal(res.Err)
 		}
 	}

@@ -162,12 +162,12 @@ type placementTable struct {
 	loads         loadTable // derived, and not in snapshots
 }
 
-// place applies a Place to a queue or a connector.
-func (t *placementTable) place(c *Place, o object, nodes *nodeTable, h *history) Result {
+// place applies a Place to a queue or a connector. onJoining allows a replica on a node that has not registered.
+func (t *placementTable) place(c *Place, o object, nodes *nodeTable, h *history, onJoining bool) Result {
 	if o.meta == nil || o.node != nil {
 		return Result{Err: gone(c.Kind, c.UID)}
 	}
-	if err := nodes.admitPlace(c, o); err != nil {
+	if err := nodes.admitPlace(c, o, onJoining); err != nil {
 		return o.result(false, err)
 	}
 	if o.connector != nil {
@@ -252,7 +252,7 @@ func founders(rows []Replica) []Founder {
 }
 
 // admitPlace checks a Place against the current resource, and returns why it is refused or nil.
-func (t *nodeTable) admitPlace(c *Place, o object) *Error {
+func (t *nodeTable) admitPlace(c *Place, o object, onJoining bool) *Error {
 	refuse := func(r Reason, format string, args ...any) *Error {
 		return &Error{
 			Reason: r, Kind: c.Kind, Name: o.meta.Name, Message: fmt.Sprintf(format, args...), Now: o.meta.ResourceVersion,
@@ -276,7 +276,7 @@ func (t *nodeTable) admitPlace(c *Place, o object) *Error {
 	case o.queue != nil && t.dataLoss(st) != nil:
 		return refuse(Conflict, "%s", t.dataLoss(st).Message)
 	}
-	if why := t.spotsFlaw(c.Kind, c.Want, o.status.Placement); why != "" {
+	if why := t.spotsFlaw(c.Kind, c.Want, o.status.Placement, onJoining && o.queue != nil); why != "" {
 		return refuse(Invalid, "%s", why)
 	}
 	return nil

@@ -6,6 +6,7 @@ import (
 	"iter"
 	"slices"
 
+	"weida/broker/control/feature"
 	"weida/internal/lists"
 	"weida/internal/text/shell"
 )
@@ -22,11 +23,20 @@ type planner struct {
 	proposed  map[uint64]int // replicas that are about to be added to the loads, by node
 	retired   *retiredSet
 	available func(number uint64) bool // the planner avoids nodes for which this is false
+	onJoining bool                     // see State.placesOnJoining
 }
 
 func (s *State) planner(available func(number uint64) bool) planner {
-	return planner{nodes: &s.nodes, loads: s.placements.loads, retired: &s.placements.retired, available: available}
+	return planner{
+		nodes: &s.nodes, loads: s.placements.loads, retired: &s.placements.retired, available: available,
+		onJoining: s.placesOnJoining(),
+	}
 }
+
+// placesOnJoining reports whether a minority of a new queue's replicas may be on nodes that are joining. The queue then
+// starts as if those were down. A replica that is placed before its node has a disk is replaced once the node is a
+// member, as those of the other queues are.
+func (s *State) placesOnJoining() bool { return s.ClusterVersion() >= feature.WantedReplicas }
 
 // anywhere treats every node as available.
 func anywhere(uint64) bool { return true }
@@ -77,6 +87,7 @@ func (p planner) wantedWithRoom(q *Queue, lacksRoom func(number uint64) bool) ([
 	}
 	if len(rows) == 0 && 2*len(pick) > n {
 		addSpread(p.draining()) // the drain then waits, as it does for every other queue with that many replicas
+		addSpread(p.joining())
 	}
 	if len(pick) < n {
 		return nil, p.tooFew(n)
@@ -230,6 +241,16 @@ func (p planner) byLoad() []uint64 {
 func (p planner) draining() (list []uint64) {
 	for _, n := range p.nodes.sorted() {
 		if n.Status.State == NodeDraining && n.Status.Disk != "" {
+			list = append(list, n.Number())
+		}
+	}
+	return list
+}
+
+// joining returns the nodes that are joining, if they may get replicas.
+func (p planner) joining() (list []uint64) {
+	for _, n := range p.nodes.sorted() {
+		if p.onJoining && n.Status.State == NodeJoining {
 			list = append(list, n.Number())
 		}
 	}

@@ -102,7 +102,7 @@ func TestPlannerPicksNodes(t *testing.T) {
 		{"unavailable last", 4, nil, []Spot{{Number: 1, Lead: true}, {Number: 3}, {Number: 2}}},
 		{"pins before load", 0, []string{"n1"}, []Spot{{Number: 1, Lead: true}, {Number: 4}, {Number: 3}}},
 	} {
-		p := planner{&nodes, loads, nil, new(retiredSet), func(n uint64) bool { return n != row.unavailable }}
+		p := planner{&nodes, loads, nil, new(retiredSet), func(n uint64) bool { return n != row.unavailable }, false}
 		got, why := p.wanted(&Queue{Spec: QueueSpec{Replicas: 3, Placement: PlacementSpec{Nodes: row.pins}}})
 		if !slices.Equal(got, row.want) {
 			t.Errorf("%s: %+v (%v), want %+v", row.name, got, why, row.want)
@@ -143,7 +143,7 @@ func TestBalanceSkipsAQueueWithLostReplicas(t *testing.T) {
 		}
 		lost.Status.Placement = append(lost.Status.Placement, row)
 	}
-	p := planner{&nodes, loadTable{1: {Leads: 5}, 2: {Leads: 1}}, nil, new(retiredSet), anywhere}
+	p := planner{&nodes, loadTable{1: {Leads: 5}, 2: {Leads: 1}}, nil, new(retiredSet), anywhere, false}
 	if q, _ := p.rebalance(func() []*Queue { return []*Queue{&lost, &sound} }); q != &sound {
 		t.Errorf("the balance moves %+v", q)
 	}

@@ -163,7 +163,9 @@ func (s *State) Apply(index uint64, c Command) Result {
 		panic(fmt.Sprintf("bug: control: entry %d applied after %d", index, s.version))
 	}
 	s.version, s.history.index = index, index
+	nodes := s.nodes.placeable()
 	res := s.apply(c)
+	s.growQueues(c, nodes, &res)
 	s.endEntry()
 	return res
 }
@@ -189,7 +191,7 @@ func (s *State) apply(c Command) Result {
 	case c.Register != nil:
 		return s.register(c.Register)
 	case c.Place != nil:
-		return s.placements.place(c.Place, s.findUID(c.Place.Kind, c.Place.UID), nodes, h)
+		return s.placements.place(c.Place, s.findUID(c.Place.Kind, c.Place.UID), nodes, h, s.placesOnJoining())
 	case c.Reached != nil:
 		return s.placements.reached(c.Reached, s.findUID(c.Reached.Kind, c.Reached.UID), nodes, h)
 	case c.Stuck != nil:

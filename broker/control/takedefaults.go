@@ -27,6 +27,9 @@ type TakenDefaults struct {
 	Fields  []string         `json:"fields,omitempty"` // have their values from there
 	Kept    []string         `json:"kept,omitempty"`   // were stated, although they look open
 	LeftOut []LeftOutDefault `json:"leftOut,omitempty"`
+	// WantedReplicas is how many replicas the queue gets once the nodes and its dead-letter queue allow that. It is 0 if
+	// the queue has them, or ReplicasUnknown. It needs cluster version 13.
+	WantedReplicas int `json:"wantedReplicas,omitempty"`
 }
 
 // LeftOutDefault is a default that does not fit its queue.
@@ -37,10 +40,10 @@ type LeftOutDefault struct {
 
 // clone returns a copy, or nil if there is nothing to say. t may be nil.
 func (t *TakenDefaults) clone() *TakenDefaults {
-	if t == nil || len(t.Fields)+len(t.Kept)+len(t.LeftOut) == 0 {
+	if t == nil || len(t.Fields)+len(t.Kept)+len(t.LeftOut)+t.WantedReplicas == 0 {
 		return nil
 	}
-	c := &TakenDefaults{t.From, cloneList(t.Fields), cloneList(t.Kept), cloneList(t.LeftOut)}
+	c := &TakenDefaults{t.From, cloneList(t.Fields), cloneList(t.Kept), cloneList(t.LeftOut), t.WantedReplicas}
 	if len(c.Fields)+len(c.LeftOut) == 0 {
 		c.From = ""
 	}
@@ -140,7 +143,7 @@ func (s *State) misfit(name string, one setting, without, with *QueueSpec) strin
 	}
 	toOtherQueue := with.Delivery.DeadLetterQueue != "" && with.Delivery.DeadLetterQueue != name
 	switch {
-	case one.isReplicas() && with.Replicas > max(s.nodes.placeable(), without.Replicas, 1):
+	case one.isReplicas() && with.Replicas > max(s.nodesForDefaults(), without.Replicas, 1):
 		return fmt.Sprintf("the cluster has too few nodes for %d replicas", with.Replicas)
 	case one.isRoute() && toOtherQueue && s.ClusterVersion() >= feature.KeptDefaultRoutes:
 		return "" // without the route, a reject would delete its message
@@ -159,14 +162,12 @@ func (s *State) misfit(name string, one setting, without, with *QueueSpec) strin
 	return ""
 }
 
-// placeable counts the nodes that take replicas.
-func (t *nodeTable) placeable() (count int) {
-	for _, n := range t.byName {
-		if n.Metadata.DeletionTimestamp == 0 && (n.Counts() || n.Status.Voter) {
-			count++
-		}
+// nodesForDefaults returns for how many replicas from defaults the cluster has nodes.
+func (s *State) nodesForDefaults() int {
+	if s.ClusterVersion() < feature.WantedReplicas {
+		return s.nodes.placeable()
 	}
-	return count
+	return s.nodes.forNewQueue()
 }
 
 // returnsDeadLetters reports whether a route leads back to the queue with a name, which need not exist yet.
@@ -249,7 +250,7 @@ func (t *TakenDefaults) dependsOnDefaults() bool {
 // replicasForDefaultSources returns the replicas that defaults require of a dead-letter queue, if the nodes suffice.
 func (s *State) replicasForDefaultSources(name string) (replicas int) {
 	for source := range s.deadLetters[name] {
-		if q := s.queues[source]; q.Status.Defaults.dependsOnDefaults() && q.Spec.Replicas <= s.nodes.placeable() {
+		if q := s.queues[source]; q.Status.Defaults.dependsOnDefaults() && q.Spec.Replicas <= s.nodesForDefaults() {
 			replicas = max(replicas, q.Spec.Replicas)
 		}
 	}
@@ -313,7 +314,7 @@ func (t *TakeDefaults) validate(m *Mutation, refuse func(string, string, ...any)
 		return refuse("defaults", "only the spec of a queue takes defaults")
 	}
 	if t.Restored != nil {
-		return t.Restored.validate(m, refuse)
+		return cmp.Or(t.Restored.validate(m, refuse), validateWanted(t.Restored.WantedReplicas, refuse))
 	}
 	for i, path := range t.Keep {
 		if !isSettingPath(path) || slices.Contains(t.Keep[:i], path) {
@@ -368,6 +369,9 @@ func (t *TakenDefaults) append(b []byte) []byte {
 	for _, l := range t.LeftOut {
 		b = appendText(appendText(b, l.Field), l.Why)
 	}
+	if t.WantedReplicas != 0 {
+		b = varint.Append(b, uint64(t.WantedReplicas))
+	}
 	return b
 }
 
@@ -375,6 +379,9 @@ func (d *decoder) takenDefaults() *TakenDefaults {
 	t := &TakenDefaults{From: d.text(), Fields: d.texts(), Kept: d.texts()}
 	for range d.count(2) {
 		t.LeftOut = append(t.LeftOut, LeftOutDefault{d.text(), d.text()})
+	}
+	if len(d.Rest) > 0 {
+		t.WantedReplicas = d.wantedReplicas()
 	}
 	return t
 }

@@ -93,7 +93,7 @@ func (m *Mutation) validate(rules int) *Error {
 			return refuse("spec", "%s", k.wrongSpec)
 		}
 	}
-	if err := m.Defaults.validate(m, refuse); err != nil {
+	if err := cmp.Or(m.Defaults.validate(m, refuse), validateWanted(m.WantedReplicas, refuse)); err != nil {
 		return err
 	}
 	if len(m.Revoked) > 0 {

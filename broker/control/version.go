@@ -92,6 +92,9 @@ func (m *Mutation) CheckVersion(clusterVersion uint32) *Error {
 	r.add(len(m.AbsentNodes) > 0, "absent nodes need", feature.AbsentNodes)
 	r.add(m.CutHistory, "cutting history needs", feature.History)
 	r.add(m.Defaults != nil, "defaults for queues need", feature.QueueDefaults)
+	wants := m.WantedReplicas != 0 ||
+		(m.Defaults != nil && m.Defaults.Restored != nil && m.Defaults.Restored.WantedReplicas != 0)
+	r.add(wants, "wanted replicas need", feature.WantedReplicas)
 	if d := m.QueueDefaults; d != nil {
 		queueFields.require(&r, new(d.Queue.Spec()))
 		queueFields.require(&r, new(d.Stream.Spec()))
@@ -135,6 +138,9 @@ func (s *State) raise(c *Raise) Result {
 		s.placements.policy.RepairAfter = repairAfterDefault
 	}
 	converts := !s.computesPolicies() && c.To >= feature.ComputedPolicies
+	if s.ClusterVersion() < feature.WantedReplicas && c.To >= feature.WantedReplicas {
+		s.markUnknownReplicas()
+	}
 	limits := s.limits()
 	s.clusterVersion = c.To
 	if s.limits() != limits {

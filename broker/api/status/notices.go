@@ -89,7 +89,7 @@ func (c *census) notices() []Notice {
 		c.clockNotices(), c.historyNotices(), c.saturationNotices(), c.redoNotices(), pauseNotices(views),
 		leaderNotices(views),
 		c.quotaNotices(), c.overrunNotices(), c.routeGapNotices(),
-		c.tokenNotices(), c.holdNotices(), c.delayQueueNotices())...)
+		c.tokenNotices(), c.holdNotices(), c.delayQueueNotices(), c.oneReplicaNotices())...)
 }
 
 // unmetNotices lists the queues that keep their replicas because their latest spec cannot be met.

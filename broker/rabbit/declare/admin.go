@@ -1,10 +1,10 @@
 package declare
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"weida/broker/access"
@@ -137,8 +137,10 @@ func isInDoubt(err error) bool {
 func (r requester) createQueue(ctx context.Context, name string, spec control.QueueSpec,
 	defaults *adminclient.Defaults,
 ) (uint64, error) {
-	if defaults != nil && !slices.Contains(defaults.Keep, "replicas") {
-		defaults.FallbackReplicas, spec.Replicas = spec.Replicas, 0
+	if spec.Replicas != 1 { // the node gives it as many as the cluster has nodes for
+		defaults = cmp.Or(defaults, new(adminclient.Defaults))
+		defaults.FallbackReplicas = cmp.Or(spec.Replicas, control.ReplicasDefault)
+		spec.Replicas = 0
 	}
 	m := adminclient.NewManifest(control.KindQueue, name, spec)
 	m.Defaults = defaults
@@ -180,6 +182,15 @@ func (r requester) remove(ctx context.Context, kind control.Kind, m control.Meta
 		return nil // an earlier attempt may have done that, so a newer resource of the name must stay
 	}
 	return err
+}
+
+// mayRemove returns the refusal that the deletion of a queue would get.
+func (r requester) mayRemove(ctx context.Context, queue string) error {
+	o := adminclient.DeleteOptions{ChangeOptions: adminclient.ChangeOptions{DryRun: true}}
+	return r.call(ctx, func(api *adminclient.Client) (uint64, error) {
+		_, err := api.Delete(ctx, control.KindQueue, queue, o)
+		return 0, err
+	})
 }
 
 // isRemoved reports whether a queue or an exchange is gone or is being deleted.

@@ -53,7 +53,7 @@ func createQueueCommand(name string, spec *control.QueueSpec) command {
 	number := func(flag string, n uint64) { c.flag(n != 0, flag, strconv.FormatUint(n, 10)) }
 	duration := func(flag string, d control.Duration) { c.flag(d != 0, flag, time.Duration(d).String()) }
 	p := &spec.Delivery
-	c.flag(spec.Replicas != 1, "--replicas", strconv.Itoa(spec.Replicas))
+	c.flag(spec.Replicas != 0, "--replicas", strconv.Itoa(spec.Replicas))
 	c.flag(spec.Durability != control.Flushed, "--durability", string(spec.Durability))
 	c.flag(spec.Lifetime.AutoDelete, "--auto-delete")
 	duration("--expires", spec.Lifetime.Expires)

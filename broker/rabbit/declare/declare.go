@@ -42,9 +42,12 @@ type Options struct {
 	Await func(context.Context, func(*control.State) bool) bool
 	// CatchUp waits until the registry has all that the control leader has, and reports whether it does.
 	CatchUp func(context.Context) bool
-	// Count asks a queue's leader for its counts. With keep, the queue counts as used, and the code wire.QueueClosing
-	// says that its lifetime is over. If no leader answers, the error comes with the counts of this node's replica.
-	Count func(ctx context.Context, q *control.Queue, keep bool) (Counts, error)
+	// Count asks a queue's leader for its counts. With a use, the code wire.QueueClosing says
+	// that its lifetime is over. If no leader answers, the error comes with the counts of this node's replica.
+	Count func(ctx context.Context, q *control.Queue, use Use) (Counts, error)
+	// EndIf ends a queue that has no message, or no consumer, in one entry of its log. It reports whether the queue has
+	// ended. Such a queue takes no message and no consumer any more.
+	EndIf func(ctx context.Context, uid uint64, ifEmpty, ifUnused bool) (bool, error)
 	// TemporaryQueues and TemporaryQueuesPerSecond limit each client on this node. 0 is the default.
 	TemporaryQueues, TemporaryQueuesPerSecond int
 	// DeliveryCount and Priorities are the settings amqp.deliveryCount and amqp.priorities.

@@ -77,7 +77,7 @@ func (s *Scope) putExistingQueue(ctx context.Context, q *control.Queue, d *defin
 	if spec.Delivery.KeepsDeadLetters() {
 		s.recordSetter(ctx, q.Metadata.UID)
 	}
-	if _, err = s.useQueue(ctx, q); errors.Is(err, errEnding) {
+	if _, err = s.useQueue(ctx, q, DeclareUse); errors.Is(err, errEnding) {
 		return s.awaitFreeName(ctx, q)
 	}
 	return err

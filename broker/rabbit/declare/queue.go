@@ -1,7 +1,6 @@
 package declare
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -18,8 +17,6 @@ import (
 )
 
 const (
-	// replicasDefault is the number of replicas of a new queue, if the cluster has that many nodes.
-	replicasDefault = 3
 	// CountTimeout is how long a request waits for the queue's leader, unless it depends on the counts.
 	CountTimeout = 3 * time.Second
 	// renewalRetry is the pause between two attempts to renew a queue that expires.
@@ -32,13 +29,23 @@ const (
 	DeletionWait = 15 * time.Second
 )
 
+// Use says what a request for a queue's counts does to its lifetime.
+type Use uint8
+
+// The uses.
+const (
+	NoUse      Use = iota
+	PassiveUse     // renews x-expires
+	DeclareUse     // also keeps an auto-delete queue for its next consumer
+)
+
 // InspectQueue serves a passive declare.
 func (s *Scope) InspectQueue(ctx context.Context, local string) (Counts, error) {
 	q, err := s.ResolveQueue(ctx, local)
 	if err != nil {
 		return Counts{}, err
 	}
-	counts, err := s.useQueue(ctx, &q)
+	counts, err := s.useQueue(ctx, &q, PassiveUse)
 	if errors.Is(err, errEnding) {
 		err = notFound("queue", q.Metadata.Name)
 	}
@@ -140,7 +147,7 @@ func (s *Scope) ensureQueue(ctx context.Context, name string, r rabbitspec.Queue
 	if spec.Delivery.KeepsDeadLetters() {
 		s.recordSetter(ctx, q.Metadata.UID)
 	}
-	if n, err = s.useQueue(ctx, &q); errors.Is(err, errEnding) {
+	if n, err = s.useQueue(ctx, &q, DeclareUse); errors.Is(err, errEnding) {
 		return n, s.awaitFreeName(ctx, &q)
 	}
 	return n, err
@@ -160,8 +167,6 @@ func (s *Scope) createQueue(ctx context.Context, name string, spec control.Queue
 ) (q control.Queue, err error) {
 	if exclusive {
 		spec.Replicas, spec.Lifetime.Exclusive = 1, s.Owner
-	} else {
-		spec.Replicas = s.replicasFor(spec.Replicas)
 	}
 	if s.alwaysCountsDeliveries() {
 		spec.OmitDeliveryCount = false
@@ -215,23 +220,6 @@ func (s *Scope) refuseQueue(ctx context.Context, name string, spec *control.Queu
 	return s.refuseWithCommand("the queue does not exist", createQueueCommand(name, spec))
 }
 
-// replicasFor returns the replicas of a new queue: those wanted or the default, as far as the cluster has nodes. A
-// cluster of two nodes tolerates no failure, so it gives one.
-func (d *Declarer) replicasFor(wanted int) int {
-	nodes := 0
-	d.Read(func(state *control.State) {
-		for _, n := range state.Nodes() {
-			if n.Metadata.DeletionTimestamp == 0 && (n.Counts() || n.Status.Voter) {
-				nodes++
-			}
-		}
-	})
-	if n := min(cmp.Or(wanted, replicasDefault), nodes); n > 2 {
-		return n
-	}
-	return 1
-}
-
 // ReadQueue returns the queue with a full name from the node's registry.
 func (d *Declarer) ReadQueue(name string) (q control.Queue, exists bool) {
 	d.Read(func(state *control.State) { q, exists = state.Queue(name) })
@@ -272,14 +260,14 @@ func (d *Declarer) awaitReady(ctx context.Context, uid uint64) (q control.Queue,
 // useQueue keeps a temporary queue, and returns a queue's counts. It does not fail for lack of a leader, because a
 // publish waits for one too. A queue that expires soon is the exception: only its leader knows that it has not ended.
 // The error is errEnding or an *Error.
-func (s *Scope) useQueue(ctx context.Context, q *control.Queue) (Counts, error) {
+func (s *Scope) useQueue(ctx context.Context, q *control.Queue, use Use) (Counts, error) {
 	defer s.hold(q.Metadata.Name, &q.Spec).Resume()
 	if _, err := s.awaitReady(ctx, q.Metadata.UID); err != nil {
 		return Counts{}, err
 	}
 	for {
 		counting, cancel := context.WithTimeout(ctx, CountTimeout)
-		counts, err := s.Count(counting, q, true)
+		counts, err := s.Count(counting, q, use)
 		cancel()
 		switch {
 		case adminclient.HasCode(err, wire.QueueClosing, wire.NoSuchResource):
@@ -388,13 +376,13 @@ func (s *Scope) deleteQueue(ctx context.Context, q *control.Queue, ifUnused, ifE
 	}
 	counting, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	n, err := s.Count(counting, q, false)
+	n, err := s.Count(counting, q, NoUse)
 	if ifUnused && n.Readers > 0 && wait.Sleep(counting, readerEndWait) {
-		n, err = s.Count(counting, q, false)
+		n, err = s.Count(counting, q, NoUse)
 	}
 	for ifUnused && err == nil && n.ReadersMayReturn && n.Readers+n.Consumers == 0 {
 		if wait.Sleep(counting, recountPause) {
-			n, err = s.Count(counting, q, false)
+			n, err = s.Count(counting, q, NoUse)
 		} else {
 			err = counting.Err()
 		}
@@ -413,9 +401,31 @@ func (s *Scope) deleteQueue(ctx context.Context, q *control.Queue, ifUnused, ifE
 	case ifEmpty && n.Present > 0:
 		return n, mismatch("the queue %.160q is not empty: it has %d messages", name, n.Present)
 	}
+	if ifUnused || ifEmpty {
+		return n, s.deleteIf(counting, q, ifUnused, ifEmpty)
+	}
+	return n, s.admin().remove(ctx, control.KindQueue, q.Metadata, new(time.Duration))
+}
+
+// deleteIf deletes a queue whose counts have met the conditions, unless a message or a consumer has come since.
+func (s *Scope) deleteIf(ctx context.Context, q *control.Queue, ifUnused, ifEmpty bool) error {
+	admin, name := s.admin(), q.Metadata.Name
+	if err := admin.mayRemove(ctx, name); err != nil {
+		return err
+	}
+	if !s.CatchUp(ctx) { // an ended queue is of no use until it is deleted
+		return Unavailable("the control group has no leader that could delete the queue %.120q", name)
+	}
+	ended, err := s.EndIf(ctx, q.Metadata.UID, ifEmpty, ifUnused)
+	switch {
+	case adminclient.HasCode(err, wire.NoSuchResource), err == nil && !ended:
+		return ErrOvertaken
+	case err != nil:
+		return Unavailable("no leader of the queue %.120q confirms that it is unused or empty", name)
+	}
 	drain := new(time.Duration)
 	if ifEmpty {
-		drain = nil // a message that has arrived since the count can still be consumed
+		drain = nil // below feature.ConditionalEnds, a message that has arrived since the count can still be consumed
 	}
-	return n, s.admin().remove(ctx, control.KindQueue, q.Metadata, drain)
+	return admin.remove(ctx, control.KindQueue, q.Metadata, drain)
 }

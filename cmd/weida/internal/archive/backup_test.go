@@ -20,7 +20,7 @@ import (
 	"weida/broker/wire"
 )
 
-var update = flag.Bool("update", false, "write testdata/v8.hex again: only with a new format version")
+var update = flag.Bool("update", false, "write testdata/v9.hex again: only with a new format version")
 
 var testHeader = Header{ID: "0123456789abcdef", Created: time.Date(2001, 2, 3, 4, 5, 6, 0, time.UTC)}
 
@@ -111,7 +111,7 @@ func contents(t *testing.T, file []byte) (lines []string) {
 }
 
 func TestGolden(t *testing.T) {
-	const path = "testdata/v8.hex"
+	const path = "testdata/v9.hex"
 	if *update {
 		var text []byte
 		for b := small(t); len(b) > 0; b = b[min(len(b), 32):] {
@@ -130,7 +130,9 @@ func TestGolden(t *testing.T) {
 		"12 old", `[{"weida-origin-queue" "jobs"}] 0s 0s "" 0`, "age 1s, origin 2",
 	}
 	// The other files were written by releases, and are never written again.
-	released := []string{"testdata/v7.hex", "testdata/v6.hex", "testdata/v5.hex", "testdata/v4.hex", "testdata/v3.hex"}
+	released := []string{
+		"testdata/v8.hex", "testdata/v7.hex", "testdata/v6.hex", "testdata/v5.hex", "testdata/v4.hex", "testdata/v3.hex",
+	}
 	for _, file := range append(released, path) {
 		if d := cmp.Diff(want, contents(t, readHex(t, file))); d != "" {
 			t.Error(d)

@@ -17,12 +17,12 @@ import (
 // Version is the version of the format that this package writes. It also reads version 1, which has no Properties,
 // version 2, which has no Age, Origin, SetBy and Bindings, version 3, which has no large headers, no headers of
 // bindings and no reason maxlen, version 4, which has no Copies, no History and no types of bindings, version 5,
-// which has no Progress and no History.Origins, version 6, whose specs have no field of cluster version 11, and
-// version 7, which has nothing of cluster version 12.
-const Version = 8
+// which has no Progress and no History.Origins, version 6, whose specs have no field of cluster version 11,
+// version 7, which has nothing of cluster version 12, and version 8, whose defaults have no wanted replicas.
+const Version = 9
 
 // PreviousVersion is the format of the previous release.
-const PreviousVersion = 7
+const PreviousVersion = 8
 
 const magic = "WEIDABAK"
 

@@ -123,10 +123,8 @@ func (b *backupRun) run(ctx context.Context) (_ *Report, err error) {
 		}
 		report.add(Line{Kind: it.Kind, Name: it.Metadata.Name, Result: "saved"})
 	}
-	if !header.Previous {
-		if err := b.saveRevocations(ctx); err != nil {
-			return nil, err
-		}
+	if err := b.saveRevocations(ctx); err != nil {
+		return nil, err
 	}
 	queues = b.withoutUnselectedDelays(queues, report)
 	b.bar = terminal.NewBar("backup", liveBytes(queues, b.SkipHistory))

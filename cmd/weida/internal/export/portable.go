@@ -103,6 +103,9 @@ func (x *exporter) queues() {
 		case len(q.Spec.Placement.Nodes) > 0 || q.Spec.Placement.PreferredLeader != "":
 			x.note(control.KindQueue, q.Name, "spec.placement is left out, because it names nodes")
 		}
+		if q.WantsReplicas {
+			q.Spec.Replicas = 0
+		}
 		q.Spec.Placement, q.Spec.Replicas = control.PlacementSpec{}, cmp.Or(x.o.Replicas, q.Spec.Replicas)
 		x.Queues = append(x.Queues, resource(x, control.KindQueue, q, q.Spec))
 		if q.Defaulted {

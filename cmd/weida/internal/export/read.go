@@ -37,6 +37,8 @@ type Item[Spec any] struct {
 	Spec     Spec
 	// Defaulted says that a queue has values from its defaults.
 	Defaulted bool
+	// WantsReplicas says that a queue has stated no replicas, and has fewer than a larger cluster would give it.
+	WantsReplicas bool
 }
 
 // current makes a node refuse while it lags, because it could list a permission that was taken away.
@@ -99,6 +101,7 @@ func list[Spec any](ctx context.Context, a *adminclient.Client, kind control.Kin
 		if kind == control.KindQueue {
 			taken := adminclient.As[control.Queue](r).Status.Defaults
 			items[i].Defaulted = taken != nil && len(taken.Fields) > 0
+			items[i].WantsReplicas = taken != nil && taken.WantedReplicas > control.ReplicasUnknown
 		}
 		dec := json.NewDecoder(bytes.NewReader(r.Spec))
 		dec.DisallowUnknownFields() // the export would lack that field

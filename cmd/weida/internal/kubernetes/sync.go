@@ -88,9 +88,6 @@ func (s *syncRun) step(ctx context.Context) (reason string, err error) {
 			return "", err
 		}
 	}
-	if o.wait() == "" && s.admin.Data[grownFile] != nil && s.Replicas > 1 {
-		return "the queues get their replicas", s.replicateQueues(ctx)
-	}
 	if o.inSync() {
 		s.inSyncAt = time.Now()
 	}
@@ -129,13 +126,8 @@ func (s *syncRun) syncMembers(ctx context.Context, o *observation) error {
 	if len(o.status.Nodes) == 0 {
 		return nil
 	}
-	if len(o.status.Nodes) == 1 && s.Replicas > 1 {
-		if lists.Count(o.nodes, o.scheduled) < majorityNodes { // a second member would wait for a third for ever
-			return nil
-		}
-		if err := s.recordGrowth(ctx); err != nil {
-			return err
-		}
+	if len(o.status.Nodes) == 1 && s.Replicas > 1 && lists.Count(o.nodes, o.scheduled) < control.ReplicasDefault {
+		return nil // a second member would wait for a third for ever
 	}
 	for _, node := range o.nodes {
 		if err := s.syncMember(ctx, o, node); err != nil {
