@@ -4,7 +4,7 @@
 services:
   weida:
     # The image of packaging/build. Compose builds it if it is not loaded.
-    image: localhost/weida:0.8.0
+    image: localhost/weida:0.9.0
     pull_policy: never
     build: {context: .., dockerfile: packaging/Containerfile}
     command: [dev]

@@ -16,7 +16,7 @@ import (
 )
 
 // The release from which the containers are upgraded.
-const previousCommit, previousRelease = "16cc06b6", "0.7.0"
+const previousCommit, previousRelease = "e160c9fe", "0.8.0"
 
 // TestImage runs the image of packaging/build with podman.
 func TestImage(t *testing.T) {

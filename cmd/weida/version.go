@@ -13,7 +13,7 @@ import (
 )
 
 // release is the number of this source in the table of docs/operations/upgrade.md. packaging/build reads this line.
-const release = "0.8.0"
+const release = "0.9.0"
 
 // packaging/build sets these with the linker's flag -X.
 var stampedVersion, stampedCommit string

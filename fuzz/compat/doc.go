@@ -16,6 +16,7 @@
 //	history.tar.zst   the same with histories, streams, named readers, a pause and defaults for queues
 //	teams.tar.zst     the same with quotas, issuers, passwords, limits of clients and defaults for streams
 //	delays.tar.zst    the same with delayed messages, a hashing exchange, a stored policy and a redo file
+//	spared.tar.zst    the same with dormant replicas, and messages from before a policy's time to live
 //	python.txt        the public names of the Python package that the release added
 //	javascript.txt    those of the JavaScript package
 //

@@ -25,6 +25,7 @@ var releases = []*release{
 	{number: "0.5.0", commit: "6dc246ae", clusterVersion: 9},
 	{number: "0.6.0", commit: "ba162311", clusterVersion: 10},
 	{number: "0.7.0", commit: "16cc06b6", clusterVersion: 11},
+	{number: "0.8.0", commit: "e160c9fe", clusterVersion: 12},
 }
 
 // release is a released commit. The files that record it are in testdata/COMMIT.
@@ -45,6 +46,7 @@ const (
 	historyVersion  = 9  // history, streams, named readers, pauses, removals, moves and defaults for queues
 	teamsVersion    = 10 // quotas, limits of clients, passwords, issuers and defaults for streams
 	delaysVersion   = 11 // delayed and hashing exchanges, stored policies and the redo file
+	sparedVersion   = 12 // dormant replicas, delay queues, and messages that a policy spares
 )
 
 func latestRelease() *release { return releases[len(releases)-1] }
@@ -103,6 +105,7 @@ func records() []record {
 		{historyFile, historyVersion, generateHistory},
 		{teamsFile, teamsVersion, generateTeams},
 		{delaysFile, delaysVersion, generateDelays},
+		{sparedFile, sparedVersion, generateSpared},
 	}
 }
 

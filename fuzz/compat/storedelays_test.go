@@ -18,6 +18,7 @@ import (
 	"weida/broker/api/status"
 	"weida/broker/control"
 	"weida/broker/endpoint"
+	"weida/broker/wire/routing"
 	"weida/fuzz/testbed"
 	"weida/fuzz/testbed/tier"
 )
@@ -39,14 +40,15 @@ const (
 	hashedKeys = 8
 )
 
-// serveRabbitMQ turns on the AMQP listener, RabbitMQ's management API and the redo file.
-func (c *cluster) serveRabbitMQ() {
+// serveRabbitMQ turns on the AMQP listener, RabbitMQ's management API and the redo file. more are further lines of
+// the node files.
+func (c *cluster) serveRabbitMQ(more ...string) {
 	ports, err := endpoint.FreePorts(len(c.nodes))
 	must(c.t, err)
 	for i, n := range c.nodes {
 		n.amqp = fmt.Sprint(c.host, ":", ports[i])
 		const settings = "amqp: {listen: %q, guest: true, declare: admin}\nrabbitmqAPI: true\nredo: true\n"
-		c.writeNodeFile(n, fmt.Sprintf(settings, n.amqp))
+		c.writeNodeFile(n, fmt.Sprintf(settings, n.amqp)+strings.Join(append(more, ""), "\n"))
 	}
 }
 
@@ -126,7 +128,7 @@ func generateDelays(t *testing.T, r *release) {
 		c.serveRabbitMQ()
 		c.start(bin, c.nodes...)
 		c.awaitHealthy()
-		c.awaitVersion(delaysVersion, c.nodes...)
+		c.awaitVersion(r.clusterVersion, c.nodes...)
 		fillDelays(c, "snapshot")
 		if len(c.nodes) > 1 {
 			c.joinAndRemove(bin) // the control group's snapshot has the first resources
@@ -167,7 +169,7 @@ func fillRedo(c *cluster, bin string) map[string]uint64 {
 	return counts
 }
 
-func checkDelaysContents(c *cluster, want *delaysContents) {
+func checkDelaysContents(c *cluster, r *release, want *delaysContents) {
 	t := c.t
 	if got := hashedQueues(c); len(got) != len(storedQueues)*hashedKeys || fmt.Sprint(got) != fmt.Sprint(want.Hashed) {
 		t.Errorf("the keys reach %v, want %v", got, want.Hashed)
@@ -185,7 +187,11 @@ func checkDelaysContents(c *cluster, want *delaysContents) {
 		}
 		must(t, c.nodes[0].withChannel(func(ch *amqp091.Channel) error { return getAMQP(t, ch, name, 1).Ack(false) }))
 		if time.Since(want.Made) < longDelay-time.Hour {
-			c.awaitLive(name, "has one delayed message", func(l status.Live) bool { return l.Delayed == 1 && l.Ready == 0 })
+			holder := name
+			if r.has(sparedVersion) {
+				holder = routing.DelayQueue(name + "-later")
+			}
+			c.awaitLive(holder, "has one delayed message", func(l status.Live) bool { return l.Delayed == 1 && l.Ready == 0 })
 		}
 	}
 }
@@ -201,7 +207,7 @@ func TestDelaysStoreOpens(t *testing.T) {
 			c.start(currentBinary(c.t), c.nodes...)
 			c.awaitHealthy()
 			c.awaitVersion(int(control.MaxClusterVersion), c.nodes...)
-			checkDelaysContents(c, want)
+			checkDelaysContents(c, r, want)
 			for queue, count := range want.InRedo {
 				c.awaitLive(queue, "has all messages", func(l status.Live) bool { return l.Ready == count })
 			}
@@ -219,7 +225,7 @@ func TestDelaysBackupRestores(t *testing.T) {
 		c.serveRabbitMQ()
 		c.start(currentBinary(t), c.nodes...)
 		c.awaitHealthy()
-		checkDelaysContents(c, want)
+		checkDelaysContents(c, r, want)
 	})
 }
 
@@ -232,7 +238,7 @@ func TestReleaseRefusesANewerBackup(t *testing.T) {
 	c.start(bin, c.nodes...)
 	c.awaitVersion(int(control.MaxClusterVersion), c.nodes...)
 	c.run(bin, "backup", "--out", backupFile)
-	if r := c.try(released, "restore", backupFile); r.status == 0 || !strings.Contains(r.stderr, "reads versions 1 to 7") {
+	if r := c.try(released, "restore", backupFile); r.status == 0 || !strings.Contains(r.stderr, "reads versions 1 to 8") {
 		t.Errorf("the release answers %+v", r)
 	}
 }

@@ -22,7 +22,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: weida
-          image: localhost/weida:0.8.0 # of packaging/build; replace with its name in your registry
+          image: localhost/weida:0.9.0 # of packaging/build; replace with its name in your registry
           imagePullPolicy: IfNotPresent
           # The image has no shell. This command keeps the pod running, and logs each change of the cluster's health.
           args: [status, --watch]

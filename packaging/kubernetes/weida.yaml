@@ -72,7 +72,7 @@ spec:
             matchLabels: {app.kubernetes.io/name: weida}
       containers:
         - name: weida
-          image: localhost/weida:0.8.0 # of packaging/build; replace with its name in your registry
+          image: localhost/weida:0.9.0 # of packaging/build; replace with its name in your registry
           imagePullPolicy: IfNotPresent
           args: [serve, --config, /etc/weida/node.yaml]
           env:
