@@ -104,7 +104,7 @@ func (n *Node) open() (err error) {
 		Join: c.Join, Advertise: c.Advertise, ListenAddress: c.Listen, Admin: c.Admin, RaftStreams: c.Consensus.Streams,
 		MaxVersion: c.test.VersionLimit, Connectors: c.Connectors, Drivers: c.Drivers, AbsentTimeout: c.test.Absent,
 		Listen: n.listen, Client: n.clientOptions, Observe: n.latency.Record, Zone: c.Zone, WallClock: c.test.WallClock,
-		Volatile: c.refusedAsVolatile, Hold: c.holds(), FirstEntries: c.test.FirstEntries,
+		Volatile: c.refusedAsVolatile, Hold: c.holds(), FirstEntries: c.test.FirstEntries, NoTunnels: c.test.NoTunnels,
 		DormantFrom: c.test.DormantFrom, ScrubBytes: c.ScrubBytes, ScrubEvery: c.ScrubEvery,
 		OpenMax: c.test.OpenMax, TrustFrom: c.test.TrustFrom, CloseIdleAfter: c.CloseIdleAfter,
 		Opened:       func(uid uint64) { n.ops.ReplicaOpened(uid) },

@@ -58,6 +58,7 @@ type Config struct {
 	MaxVersion    uint32   // the highest cluster version that this node supports
 	Hold          bool     // the operator keeps the cluster at control.MinClusterVersion
 	FirstEntries  [][]byte // see testhook.Settings
+	NoTunnels     bool     // likewise
 	Connectors    string
 	Drivers       []driver.Driver
 	// Volatile is connector.Options.Volatile.

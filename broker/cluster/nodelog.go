@@ -60,7 +60,11 @@ func (l *nodeLog) link(e peer.Event) {
 	ended, _ := errors.AsType[*peer.EndedError](e.Err)
 	switch {
 	case e.Kind == peer.Up:
-		log.Info("link up")
+		if e.Via == 0 {
+			log.Info("link up")
+		} else {
+			log.Warn("link up through another node; check that UDP reaches the node directly", "via", l.names[e.Via])
+		}
 		if t := l.away[e.Node]; t != nil {
 			t.Stop()
 			delete(l.away, e.Node)

@@ -12,9 +12,11 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"weida/broker/api/status"
 	"weida/broker/cluster/registry"
 	"weida/broker/control"
 	"weida/broker/control/clusterid"
+	"weida/broker/control/feature"
 	"weida/broker/endpoint"
 	"weida/broker/endpoint/peer"
 	"weida/broker/endpoint/transport"
@@ -70,6 +72,7 @@ func newPeers(c *Config, r *registry.Registry, event func(peer.Event), requiredV
 		Cluster: p.birth.ClusterID, Node: p.number, Fingerprint: c.Key, Disk: id.Disk, Incarnation: id.Incarnation,
 		Nonce: id.Nonce, Follows: id.Follows, RaftStreams: c.RaftStreams, Serve: p.serve,
 		Version: c.MaxVersion, Holds: c.Hold, RequiredVersion: requiredVersion, Replaces: p.replaces,
+		Tunnels: func() bool { return requiredVersion() >= feature.Tunnels && !c.NoTunnels },
 		Event: func(e peer.Event) {
 			p.states.record(e)
 			event(e)
@@ -275,6 +278,24 @@ func (p *Peers) Majority() bool { return 2*(1+p.states.countUp()) > 1+len(p.rout
 
 // Address implements session.Links.
 func (p *Peers) Address(key endpoint.Fingerprint) string { return p.links.Address(p.numberOf(key)) }
+
+// Tunnel implements session.Links.
+func (p *Peers) Tunnel(key endpoint.Fingerprint) *endpoint.Tunnel {
+	return p.links.Tunnel(p.numberOf(key))
+}
+
+// Tunnels lists the links that pass through another node. p may be nil.
+func (p *Peers) Tunnels() (list []status.Tunnel) {
+	if p == nil {
+		return nil
+	}
+	for _, id := range p.others() {
+		if t := p.links.Tunnel(id); t != nil {
+			list = append(list, status.Tunnel{Node: uint64(id), Via: t.Via})
+		}
+	}
+	return list
+}
 
 // numberOf returns the number of the other node with a key, or 0.
 func (p *Peers) numberOf(key endpoint.Fingerprint) raftstore.NodeID {

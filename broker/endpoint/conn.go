@@ -206,6 +206,17 @@ func dialNode(ctx context.Context, addr string, o DialOptions, limits *quic.Conf
 		return nil, &UnreachableError{addr, ALPNMessaging, err}
 	}
 	t := &quic.Transport{Conn: socket, ConnectionIDLength: connectionIDLength}
+	c, err := dialClient(ctx, t, to, o, limits)
+	if err != nil {
+		_ = errors.Join(t.Close(), socket.Close()) // the dial's own error says more
+		return nil, dialError(addr, ALPNMessaging, err)
+	}
+	c.owned = t
+	return c, nil
+}
+
+// dialClient opens a connection with the client protocol.
+func dialClient(ctx context.Context, t *quic.Transport, to net.Addr, o DialOptions, limits *quic.Config) (*Conn, error) {
 	check := verify(o.Trust, func(r Role) bool { return r == RoleNode }, "node")
 	protocol := ALPNMessaging
 	if o.Channels {
@@ -215,16 +226,10 @@ func dialNode(ctx context.Context, addr string, o DialOptions, limits *quic.Conf
 		protocol = ALPNLargeHeaders
 	}
 	q, err := dial(ctx, t, to, dialing{o.Identity, protocol, check, limits})
-	var c *Conn
-	if err == nil {
-		c, err = newConn(q, o.Trust)
-	}
 	if err != nil {
-		_ = errors.Join(t.Close(), socket.Close()) // the dial's own error says more
-		return nil, dialError(addr, ALPNMessaging, err)
+		return nil, err
 	}
-	c.owned = t
-	return c, nil
+	return newConn(q, o.Trust)
 }
 
 // resolve is net.ResolveUDPAddr with a context. Like it, it prefers IPv4.

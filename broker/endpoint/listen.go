@@ -90,6 +90,12 @@ type Listener struct {
 	socket    net.PacketConn
 	transport *quic.Transport
 	listener  *quic.Listener
+	limit     connectionLimit
+	windows   windowBudget
+
+	arrivals chan *quic.Conn // from the socket and from tunnels
+	ended    context.Context // ends when the socket has no further arrivals
+	end      context.CancelCauseFunc
 }
 
 // AddressError is a local address that could not be listened on.
@@ -143,21 +149,46 @@ func Listen(o ListenOptions) (*Listener, error) {
 		return nil, &AddressError{o.Addr, err}
 	}
 	var retry retryPolicy
-	d := &connectionLimit{max: o.Connections, oneMax: o.OneAddress, reserve: peerConnections}
-	near := &classifier{peers: o.Peers, budget: &windowBudget{left: uint64(o.WindowBudget)}}
+	l := &Listener{
+		o: o, socket: socket, arrivals: make(chan *quic.Conn), windows: windowBudget{left: uint64(o.WindowBudget)},
+		limit: connectionLimit{max: o.Connections, oneMax: o.OneAddress, reserve: peerConnections},
+	}
 	// The reset key survives a restart, so the clients of the previous process are reset at once.
-	t := &quic.Transport{
+	l.transport = &quic.Transport{
 		Conn: socket, ConnectionIDLength: connectionIDLength, MaxTokenAge: tokenAgeMax,
 		StatelessResetKey: (*quic.StatelessResetKey)(&reset), TokenGeneratorKey: (*quic.TokenGeneratorKey)(&tokens),
-		VerifySourceAddress: retry.verify, ConnContext: near.enter(d),
+		VerifySourceAddress: retry.verify,
 	}
+	if l.listener, err = l.listenOn(l.transport); err != nil {
+		return nil, errors.Join(err, l.transport.Close(), socket.Close())
+	}
+	l.ended, l.end = context.WithCancelCause(context.Background())
+	go func() { l.end(l.acceptFrom(l.ended, l.listener)) }()
+	return l, nil
+}
+
+// listenOn accepts connections on a transport, within the limits of the listener.
+func (l *Listener) listenOn(t *quic.Transport) (*quic.Listener, error) {
+	near := &classifier{peers: l.o.Peers, budget: &l.windows}
+	t.ConnContext = near.enter(&l.limit)
 	conf := nodeConfig(StreamWindowMin)
 	conf.GetConfigForClient = near.config
-	l, err := t.Listen(serverTLS(o), conf)
-	if err != nil {
-		return nil, errors.Join(err, t.Close(), socket.Close())
+	return t.Listen(serverTLS(l.o), conf)
+}
+
+// acceptFrom passes connections to Accept until their source or ctx ends.
+func (l *Listener) acceptFrom(ctx context.Context, source *quic.Listener) error {
+	for {
+		q, err := source.Accept(ctx)
+		if err != nil {
+			return err
+		}
+		select {
+		case l.arrivals <- q:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
 	}
-	return &Listener{o: o, socket: socket, transport: t, listener: l}, nil
 }
 
 // errUndecided is the TLS alert internal_error. QUIC sends the first alert that a handshake's error wraps. That would
@@ -219,15 +250,17 @@ func serverTLS(o ListenOptions) *tls.Config {
 // already identified the peer, so a slow peer cannot block Accept.
 func (l *Listener) Accept(ctx context.Context) (*Conn, error) {
 	for {
-		q, err := l.listener.Accept(ctx)
-		if err != nil {
-			return nil, err
+		select {
+		case q := <-l.arrivals:
+			if c, err := l.open(q); err == nil {
+				return c, nil
+			}
+			_ = q.CloseWithError(1, "untrusted") // the peer may be gone already
+		case <-l.ended.Done():
+			return nil, context.Cause(l.ended)
+		case <-ctx.Done():
+			return nil, context.Cause(ctx)
 		}
-		c, err := l.open(q)
-		if err == nil {
-			return c, nil
-		}
-		_ = q.CloseWithError(1, "untrusted") // the peer may be gone already
 	}
 }
 
@@ -262,5 +295,6 @@ func (l *Listener) Refuse() error { return l.listener.Close() }
 
 // Close stops listening and ends every connection that was accepted, or made by DialPeer.
 func (l *Listener) Close() error {
+	l.end(quic.ErrServerClosed)
 	return errors.Join(l.listener.Close(), l.transport.Close(), l.socket.Close())
 }

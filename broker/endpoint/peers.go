@@ -63,7 +63,12 @@ func (p *Peers) raftStreams() int {
 }
 
 // near is Near; p may be nil.
-func (p *Peers) near(a net.Addr) bool { return p != nil && p.Near(a) }
+func (p *Peers) near(a net.Addr) bool {
+	if t, ok := a.(tunnelAddr); ok {
+		return !t.forwards
+	}
+	return p != nil && p.Near(a)
+}
 
 // peerConfig is for both sides of a connection between nodes.
 func (p *Peers) peerConfig() *quic.Config {
@@ -168,6 +173,13 @@ func (l *Listener) DialPeer(ctx context.Context, addr, protocol string, want Fin
 	if err != nil {
 		return nil, &UnreachableError{addr, protocol, err}
 	}
+	return l.dialPeer(ctx, l.transport, to, protocol, want)
+}
+
+func (l *Listener) dialPeer(ctx context.Context, t *quic.Transport, to net.Addr, protocol string, want Fingerprint) (
+	*Conn, error,
+) {
+	addr := to.String()
 	check := func(s tls.ConnectionState) error {
 		if len(s.PeerCertificates) == 0 {
 			return errNoCertificate
@@ -182,7 +194,7 @@ func (l *Listener) DialPeer(ctx context.Context, addr, protocol string, want Fin
 		}
 		return e
 	}
-	q, err := dial(ctx, l.transport, to, dialing{l.o.Identity, protocol, check, l.o.Peers.peerConfig()})
+	q, err := dial(ctx, t, to, dialing{l.o.Identity, protocol, check, l.o.Peers.peerConfig()})
 	if err != nil {
 		return nil, dialError(addr, protocol, err)
 	}

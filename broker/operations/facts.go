@@ -115,6 +115,7 @@ func (o *Node) factsAbout(group uint64, records []*control.Queue) status.Facts {
 	f.Latency, f.Kafka, f.Unopened = o.c.Latency.Histograms(), o.Ports.Kafka.Load(), o.cluster.Unopened()
 	f.Unchecked = o.cluster.Unchecked()
 	f.Slow = string(o.slow.Sign())
+	f.Tunnels = o.cluster.Peers.Tunnels()
 	if o.cluster.DormantSet.Len() > 0 {
 		f.Reached = o.reachedNodes()
 	}

@@ -26,6 +26,8 @@ type Links interface {
 	Majority() bool
 	// Address returns the IP address and port at the other end of the link to the node with a key, or "" if it is down.
 	Address(endpoint.Fingerprint) string
+	// Tunnel returns the tunnel that carries the link to the node with a key, or nil.
+	Tunnel(endpoint.Fingerprint) *endpoint.Tunnel
 }
 
 const (

@@ -109,6 +109,11 @@ func (o *upstreams) dial(ctx context.Context, at *wire.Redirect) (*endpoint.Conn
 		Identity: o.identity,
 		Trust:    endpoint.NewTrust(map[endpoint.Fingerprint]endpoint.Role{at.Node: endpoint.RoleNode}),
 	}
+	if o.links != nil {
+		if tunnel := o.links.Tunnel(at.Node); tunnel != nil {
+			return tunnel.DialForwarding(ctx, options)
+		}
+	}
 	var linked string
 	if _, err := netip.ParseAddr(at.Host); err != nil && o.links != nil {
 		linked = o.links.Address(at.Node)

@@ -56,7 +56,7 @@ func (v *Verdict) find(group, needed, why string, args ...any) {
 
 // CanStop checks whether every group keeps a majority of its committed voters while a node is stopped. Doubt fails the
 // check: a group is a finding if its members are changing or its leader did not answer. So is another node that has
-// not read all its dormant logs.
+// not read all its dormant logs, and a link that passes through the node.
 func (c *Cluster) CanStop(node uint64) Verdict { return c.canStop([]uint64{node}, "the node") }
 
 // canStop is CanStop for nodes that stop together. what names them in a finding.
@@ -66,9 +66,10 @@ func (c *Cluster) canStop(nodes []uint64, what string) Verdict {
 		if f := &c.Facts[i]; f.Unchecked > 0 && !slices.Contains(nodes, f.Node) {
 			v.find("dormant queues", "wait a few minutes", "%s has yet to read the logs of %d since its start",
 				c.nameOf(f), f.Unchecked)
-			v.OK = false
 		}
 	}
+	c.findTunnelsThrough(&v, nodes)
+	v.OK = len(v.Findings) == 0
 	return v
 }
 

@@ -18,6 +18,8 @@ type Facts struct {
 	Dormant [][]DormantReplica `json:"-"`
 	// Reached has the numbers of the nodes to which it has a link, and its own. It is left out without dormant replicas.
 	Reached []uint64 `json:"reached,omitempty"`
+	// Tunnels are its links that pass through another node.
+	Tunnels []Tunnel `json:"tunnels,omitempty"`
 	// Slow is how the node is much slower than its peers: pauses or packet_loss. It is "" if it is not.
 	Slow string `json:"slow,omitempty"`
 	// ClockOffsetMS is how far the node's wall clock is ahead of those of its peers. It is negative if it is behind.

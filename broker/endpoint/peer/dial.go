@@ -54,16 +54,19 @@ func (k *link) run() {
 				continue
 			}
 		}
-		if err != nil && err.Error() != last {
+		if err != nil && err.Error() != last && k.pair.Load() == nil {
 			last = err.Error()
 			k.report(err)
+		}
+		if err != nil && k.pair.Load() == nil && k.needsTunnel(err) {
+			k.dialThroughOthers()
 		}
 		fails++
 		k.pause(fails)
 	}
 }
 
-// announce runs on the side that does not dial. While the link is down, it connects to the peer only to show its own
+// announce runs on the side that does not dial. Without a direct link, it connects to the peer only to show its own
 // address: at the start, when the peer's address changes, and every announceEvery. Otherwise the peer might stay in a
 // long backoff, or keep dialling an old address.
 func (k *link) announce() {
@@ -71,7 +74,7 @@ func (k *link) announce() {
 	defer again.Stop()
 	var told *RefusedError
 	for k.ctx.Err() == nil {
-		if k.pair.Load() != nil {
+		if k.direct() != nil {
 			told = nil
 		} else if refused := k.announceOnce(); refused != nil && (told == nil || told.Why != refused.Why) {
 			told = refused
@@ -140,16 +143,30 @@ func (k *link) dialPair() (*pair, error) {
 	if err != nil {
 		return nil, err
 	}
-	ctx, stop := k.unlessWoken()
-	c, h, err := k.greetAt(ctx, kindRaft, addrs, attempt)
-	stop()
+	return k.joinPair(func(kind int) (*endpoint.Conn, hello, error) {
+		if kind == kindPayload {
+			return k.greetAt(k.ctx, kind, addrs, attempt)
+		}
+		ctx, stop := k.unlessWoken()
+		defer stop()
+		c, h, err := k.greetAt(ctx, kind, addrs, attempt)
+		if err == nil {
+			addrs = []string{c.RemoteAddr().String()}
+		}
+		return c, h, err
+	})
+}
+
+// joinPair makes a pair of the two connections that greet opens.
+func (k *link) joinPair(greet func(kind int) (*endpoint.Conn, hello, error)) (*pair, error) {
+	c, h, err := greet(kindRaft)
 	if err != nil {
 		return nil, err
 	}
 	if err := k.join(c, &h); err != nil {
 		return nil, k.reject(c, err)
 	}
-	c, h, err = k.greetAt(k.ctx, kindPayload, []string{c.RemoteAddr().String()}, attempt)
+	c, h, err = greet(kindPayload)
 	if err == nil {
 		if err = k.join(c, &h); err != nil {
 			err = k.reject(c, err)

@@ -190,8 +190,12 @@ func (k *link) watch(c *endpoint.Conn) {
 func (k *link) up() {
 	p := newPair(k, k.half, k.hello)
 	k.pair.Store(p)
+	e := Event{Kind: Up, Node: k.id}
+	if t := p.tunnel(); t != nil {
+		e.Via = raftstore.NodeID(t.Via)
+	}
 	k.pending = append(k.pending, func() {
-		k.links.o.Event(Event{Kind: Up, Node: k.id})
+		k.links.o.Event(e)
 		k.links.receiver.PeerUp(k.id, p.process.incarnation)
 		p.start()
 	})

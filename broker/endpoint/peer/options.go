@@ -74,6 +74,8 @@ type Options struct {
 	// RequiredVersion returns the cluster version that another node must support to be linked; nil links all. It must not
 	// block.
 	RequiredVersion func() uint32
+	// Tunnels reports whether all nodes know tunnels; nil opens none. It must not block.
+	Tunnels func() bool
 
 	// RaftStreams limits the exchanges in flight to and from each node (raft_streams_max); 1024 if zero.
 	RaftStreams int
@@ -148,6 +150,9 @@ func (o Options) withDefaults() Options {
 	if o.RequiredVersion == nil {
 		o.RequiredVersion = func() uint32 { return 1 }
 	}
+	if o.Tunnels == nil {
+		o.Tunnels = func() bool { return false }
+	}
 	if o.Follows == nil {
 		own, drawn := o.Incarnation, o.Nonce
 		o.Follows = func(n uint64, nonce [16]byte) bool { return n < own || n == own && nonce == drawn }
@@ -167,6 +172,7 @@ type Event struct {
 	Kind EventKind
 	Node raftstore.NodeID // 0 if it is not known
 	Err  error            // the cause; nil for Up
+	Via  raftstore.NodeID // the node that passes on a link that is Up; 0 for a direct one
 }
 
 // EventKind says what happened.

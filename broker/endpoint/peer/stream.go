@@ -145,14 +145,14 @@ func (p *pair) acceptTransfers() {
 	}
 }
 
-// serveTransfer handles one incoming transfer or call, and responds.
+// serveTransfer handles one incoming transfer, call or tunnel, and responds.
 func (p *pair) serveTransfer(s *quic.Stream) {
 	head, err := readStreamHead(s)
-	places := p.serving
+	places, tunnel := p.serving, errors.Is(err, errTunnel)
 	if errors.Is(err, errCall) {
 		places, err = p.answering, nil
 	}
-	if err != nil {
+	if err != nil && !tunnel {
 		resetStream(s)
 		p.failIfMalformed(err)
 		return
@@ -163,6 +163,12 @@ func (p *pair) serveTransfer(s *quic.Stream) {
 	default:
 		p.link.count.busy.Add(1)
 		refuseTransfer(s, "too many concurrent streams")
+		return
+	}
+	if tunnel {
+		if p.serveTunnel(s) != nil {
+			resetStream(s)
+		}
 		return
 	}
 	if head == nil {
@@ -199,6 +205,9 @@ func readStreamHead(s *quic.Stream) ([]byte, error) {
 	n := int(be.Uint16(size[:]))
 	if n == callMark {
 		return nil, errCall // the deadline stays in force for the request
+	}
+	if n == tunnelMark {
+		return nil, errTunnel
 	}
 	if n > raftstore.StreamHeadMax {
 		return nil, malformed("head of %d bytes", n)

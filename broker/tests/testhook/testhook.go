@@ -21,6 +21,7 @@ type Settings struct {
 	DormantFrom  int              // the number of replicas from which a node leaves idle ones closed
 	TrustFrom    int              // the number of replicas from which a start trusts the tails of closed logs
 	OpenMax      int              // the number of open replicas above which idle ones close within seconds
+	NoTunnels    bool             // a cut link stays down, as it does while no third node reaches both ends
 	// FirstEntries are the commands with which the control log of a new cluster begins, as if an earlier release had
 	// founded it. With seeds, they may only raise the version.
 	FirstEntries [][]byte
