@@ -260,7 +260,7 @@ func nodeLimits() []LimitRow {
 		},
 		{
 			"scrub: reading stored data again to find damage",
-			fmt.Sprintf("%s and 20 open logs per second, and 2 to 10 dormant ones; a pass is followed by %d "+
+			fmt.Sprintf("%s and 20 logs per second, or 2 dormant ones while over 1,000 are left; a pass is followed by %d "+
 				"times the time that its bytes take at that rate, and the next starts within %dh; "+
 				"`scrub` in the node file",
 				size(raftstore.ScrubBytesDefault), raftstore.ScrubRest, raftstore.ScrubEveryDefault*tickTime/time.Hour),

@@ -105,7 +105,7 @@ func (n *Node) open() (err error) {
 		MaxVersion: c.test.VersionLimit, Connectors: c.Connectors, Drivers: c.Drivers, AbsentTimeout: c.test.Absent,
 		Listen: n.listen, Client: n.clientOptions, Observe: n.latency.Record, Zone: c.Zone, WallClock: c.test.WallClock,
 		Volatile: c.refusedAsVolatile, Hold: c.holds(), FirstEntries: c.test.FirstEntries, NoTunnels: c.test.NoTunnels,
-		DormantFrom: c.test.DormantFrom, ScrubBytes: c.ScrubBytes, ScrubEvery: c.ScrubEvery,
+		DormantFrom: c.test.DormantFrom, Memory: n.memory,
 		OpenMax: c.test.OpenMax, TrustFrom: c.test.TrustFrom, CloseIdleAfter: c.CloseIdleAfter,
 		Opened:       func(uid uint64) { n.ops.ReplicaOpened(uid) },
 		DrainClients: func(node uint64) bool { return n.ops.DrainClientsOf(node) },

@@ -178,7 +178,7 @@ func (h *Host) join(m shardGroup, err error) error {
 	}
 	g.proposals.inbox.open()
 	g.handle.enqueue()
-	if g.log.Recovered().DamagedBodies > 0 {
+	if h.scrub.takeSuspect(g.id) || g.log.Recovered().DamagedBodies > 0 {
 		h.ScrubSoon(g.id)
 	}
 	return nil

@@ -64,9 +64,12 @@ type HostOptions struct {
 	// Retired reports whether a group has been deleted, so that a message for it is refused with RetiredGroup. Any
 	// goroutine may call it. nil means that no group has.
 	Retired func(GroupID) bool
-	// Wanted is called with a group that is not open and for which a peer sends a message. It reports whether the group
-	// is about to be opened. Any goroutine may call it, and it must not block. It may be nil.
+	// Wanted is called with a group that is not open, if a peer sends it a message or the scrubber finds damage in it. It
+	// reports whether the group is about to be opened. Any goroutine may call it, and it must not block. It may be nil.
 	Wanted func(GroupID) bool
+	// Closed lists the groups that Wanted would open. The scrubber reads their logs too. It must not block, and may be
+	// nil.
+	Closed func() []GroupID
 	// Pause blocks for a few milliseconds. It is called between attempts at a call that met a shortage of descriptors or
 	// memory and cannot wait for a later round, such as a read for Raft. nil repeats the call at once.
 	Pause func()

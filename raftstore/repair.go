@@ -190,7 +190,7 @@ func (p *repairer) add(d *damageReport, now, clock int64) {
 	report := p.needsEvent(&d.Damage, clock)
 	if !d.Needed {
 		if d.Segment == 0 || p.sealedOrGone(d.Segment) { // no open reads these bytes, and they go with their file
-			if report {
+			if isNew := p.host.scrub.markHarmless(&d.Damage); isNew && report {
 				p.send(DamageHarmless, &d.Damage)
 			}
 			return
@@ -233,6 +233,9 @@ func (p *repairer) close(m *repair) {
 	p.open = slices.DeleteFunc(p.open, func(x *repair) bool { return x == m })
 	p.repaired++
 	p.host.scrub.repaired.Add(1)
+	if m.Kind == wal.DamagedBody || m.Kind == wal.DamagedEntry || m.Kind == wal.DamagedFraming {
+		p.host.scrub.markHarmless(&m.Damage) // the record stays in its segment
+	}
 	if !p.repairing(m.Path) {
 		p.send(DamageRepaired, &m.Damage)
 	}

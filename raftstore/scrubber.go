@@ -14,6 +14,9 @@ import (
 
 // scrubber rereads the node's logs to find damage, and large ones take turns. It runs on a worker with limits on
 // bytes and groups per tick, and no round waits for it.
+//
+// It reads closed logs too. Only an open group can judge and repair damage, so it has such a group opened, and reads it
+// again.
 type scrubber struct {
 	host     *Host
 	perTick  int64
@@ -38,12 +41,32 @@ type scrubber struct {
 	passes  uint64
 	ended   int64 // tick at which the last whole pass ended
 	closed  bool
+
+	suspects map[GroupID]bool    // closed groups with damage, until they open
+	harmless map[damageSite]bool // damage that an open group has repaired, or does not need
+}
+
+// damageSite is the place of a damaged record.
+type damageSite struct {
+	path string
+	pos  int64
 }
 
 // scrubTurn is a scrub that has begun, and its group.
 type scrubTurn struct {
-	group *groupBase
-	scrub *wal.Scrub
+	group   *groupBase // nil for a closed log
+	scrub   *wal.Scrub
+	release func() // of a closed log
+}
+
+// end releases the files of the scrub.
+func (t *scrubTurn) end() {
+	if t.scrub != nil {
+		t.scrub.Close()
+	}
+	if t.release != nil {
+		t.release()
+	}
 }
 
 const (
@@ -59,12 +82,18 @@ const (
 	scrubBeginsTicks = 60 * 10 // latest tick at which the first pass begins
 	// scrubGroupsPerTick limits the pass over small logs, whose cost is in opening their files.
 	scrubGroupsPerTick = 2
+	// While more than scrubManyGroups are left, a closed log takes scrubClosedTicks, so that a pass over idle queues
+	// takes little of a processor. A pass over 100,000 then still ends within a day.
+	scrubManyGroups  = 1000
+	scrubClosedTicks = 5
 	// scrubSaturatedTicks is the interval of the ticks in which a saturated disk is read.
 	scrubSaturatedTicks = 8
 	// scrubTurnTicks is how long a log is read before the next one has its turn.
 	scrubTurnTicks = 10 * ticksPerSecond
 	// scrubPausedMax limits the logs that wait for another turn. Each holds a buffer, and perhaps a file.
 	scrubPausedMax = 32
+	// harmlessMax bounds the harmless damage that is remembered.
+	harmlessMax = 1 << 16
 )
 
 // groupScrub is the scrubber's progress in one group. It is guarded by repairer.mu.
@@ -90,6 +119,7 @@ func (s *scrubber) init(h *Host) {
 	s.host, s.perTick = h, max(h.o.ScrubBytes/ticksPerSecond, 1)
 	s.every = int64(cmp.Or(h.o.ScrubEvery, ScrubEveryDefault))
 	s.begins, s.paused = min(s.every, scrubBeginsTicks), map[GroupID]scrubTurn{}
+	s.suspects = make(map[GroupID]bool)
 }
 
 // tick grants one tick's bytes, and starts a worker if a pass is running or due. saturated says that the
@@ -117,6 +147,9 @@ func (s *scrubber) beginLocked() bool {
 		return false
 	}
 	s.left = lists.Map(s.host.openGroups(), func(g *groupBase) GroupID { return g.id })
+	if closed := s.host.o.Closed; closed != nil {
+		s.left = append(s.left, closed()...)
+	}
 	s.inPass = len(s.left) > 0
 	s.before, s.begins = s.bytes, s.now+s.every
 	return s.inPass
@@ -131,54 +164,108 @@ func (s *scrubber) run() {
 			s.mu.Unlock()
 			return
 		}
-		if !s.beginTurnLocked() {
-			s.left = s.left[1:]
-			s.mu.Unlock()
-			continue
-		}
-		o, credit := s.current.group, s.credit
-		s.mu.Unlock()
+		id, credit := s.left[0], s.credit
 		if s.current.scrub == nil {
-			o.repairs.mu.Lock()
-			o.repairs.scrub.pass++
-			o.repairs.mu.Unlock()
-			s.current.scrub = o.log.NewScrub(o.repairs.reportDamage)
+			s.current = s.paused[id]
+			delete(s.paused, id)
 		}
-		n, done, err := s.current.scrub.Step(credit)
-		if err != nil {
-			s.current.scrub.Close()
-			if !errors.Is(err, fsync.ErrClosed) {
-				s.host.o.Event(Event{Kind: JobFailed, Group: o.id, Err: err})
-			}
+		s.mu.Unlock()
+		n, done, err := s.step(id, credit)
+		o, over := s.current.group, done || err != nil
+		if o != nil && err != nil && !errors.Is(err, fsync.ErrClosed) {
+			s.host.o.Event(Event{Kind: JobFailed, Group: id, Err: err})
+		} else if o == nil && err != nil && !fsync.IsShortage(err) {
+			s.suspect(id) // the opening reports the error
 		}
-		over := done || err != nil
-		if s.read(o, n, done && err == nil, over); over {
+		if over {
+			s.current.end()
 			groups++
 		}
+		s.read(o, n, done && err == nil, over)
 	}
 }
 
-// beginTurnLocked makes the first group that is left the current one. It returns false if that has stopped.
-func (s *scrubber) beginTurnLocked() bool {
-	if id := s.left[0]; s.current.group == nil {
-		s.current = s.paused[id]
-		delete(s.paused, id)
-		s.current.group = cmp.Or(s.current.group, s.host.openGroupOf(id))
+// step reads about limit bytes of the current group's log.
+func (s *scrubber) step(id GroupID, limit int64) (n int64, done bool, err error) {
+	if t := &s.current; t.scrub == nil {
+		if t.group = s.host.openGroupOf(id); t.group != nil {
+			t.scrub = t.group.repairs.beginScrub()
+		} else if s.host.o.Closed == nil {
+			return 0, true, nil // the group has stopped
+		} else if t.scrub, t.release, err = s.host.o.Store.ScrubClosed(id, s.judgeClosed(id)); err != nil {
+			return 0, false, err
+		}
 	}
-	return s.current.group != nil
+	return s.current.scrub.Step(limit)
 }
 
-// read accounts for n bytes read in a group. over means that the group's scrub has ended, and whole that it succeeded.
+// beginScrub begins a pass over an open group.
+func (p *repairer) beginScrub() *wal.Scrub {
+	p.mu.Lock()
+	p.scrub.pass++
+	p.mu.Unlock()
+	return p.log.NewScrub(p.reportDamage)
+}
+
+// judgeClosed returns the function that takes the damage of a closed log.
+func (s *scrubber) judgeClosed(id GroupID) func(wal.Damage) {
+	return func(d wal.Damage) {
+		s.mu.Lock()
+		harmless := s.harmless[damageSite{d.Path, d.Pos}]
+		s.mu.Unlock()
+		if !harmless {
+			s.suspect(id)
+		}
+	}
+}
+
+// suspect has a closed group opened, and read next. It does nothing if the group has been opened or removed meanwhile.
+func (s *scrubber) suspect(id GroupID) {
+	s.mu.Lock()
+	s.suspects[id] = true
+	s.mu.Unlock()
+	if !s.host.o.Wanted(id) {
+		s.takeSuspect(id)
+	}
+}
+
+// takeSuspect reports whether damage was found while a group was closed.
+func (s *scrubber) takeSuspect(id GroupID) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	suspect := s.suspects[id]
+	delete(s.suspects, id)
+	return suspect
+}
+
+// markHarmless records damage that needs no repair, and reports whether it is new.
+func (s *scrubber) markHarmless(d *wal.Damage) (isNew bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	site := damageSite{d.Path, d.Pos}
+	isNew = !s.harmless[site]
+	if s.harmless == nil || (isNew && len(s.harmless) == harmlessMax) {
+		s.harmless = make(map[damageSite]bool)
+	}
+	s.harmless[site] = true
+	return isNew
+}
+
+// read accounts for n bytes read in the current group. over means that its scrub has ended, and whole that it
+// succeeded. o is nil for a closed log.
 func (s *scrubber) read(o *groupBase, n int64, whole, over bool) {
 	s.mu.Lock()
 	s.credit -= n
+	if over && o == nil && len(s.left) > scrubManyGroups {
+		s.credit -= scrubClosedTicks * s.perTick
+	}
 	s.bytes += uint64(n)
 	now := s.now
 	s.turn += n
 	yields := !over && s.turn/s.perTick >= scrubTurnTicks && len(s.paused) < scrubPausedMax
 	if yields {
-		s.paused[o.id] = s.current
-		s.left = append(s.left, o.id)
+		s.paused[s.left[0]] = s.current
+		s.left = append(s.left, s.left[0])
 	}
 	if over || yields {
 		s.current = scrubTurn{}
@@ -186,6 +273,9 @@ func (s *scrubber) read(o *groupBase, n int64, whole, over bool) {
 		s.left = s.left[1:]
 	}
 	s.mu.Unlock()
+	if o == nil {
+		return
+	}
 	o.repairs.mu.Lock()
 	o.repairs.scrub.bytes += uint64(n)
 	if whole {
@@ -200,14 +290,13 @@ func (s *scrubber) read(o *groupBase, n int64, whole, over bool) {
 // stopLocked records that the worker has stopped, and ends the pass if no group is left.
 func (s *scrubber) stopLocked() {
 	s.running = false
-	if s.closed && s.current.scrub != nil {
-		s.current.scrub.Close()
-		s.current = scrubTurn{}
-	}
 	if s.closed {
+		s.current.end()
+		s.current = scrubTurn{}
 		for _, turn := range s.paused {
-			turn.scrub.Close()
+			turn.end()
 		}
+		clear(s.paused)
 	}
 	if s.inPass && len(s.left) == 0 {
 		s.inPass, s.left = false, nil
@@ -231,9 +320,6 @@ func (s *scrubber) close() {
 
 // ScrubSoon makes the scrubber read an open group next, however far the next pass is.
 func (h *Host) ScrubSoon(g GroupID) {
-	if h.openGroupOf(g) == nil {
-		return
-	}
 	s := &h.scrub
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -241,16 +327,16 @@ func (h *Host) ScrubSoon(g GroupID) {
 		s.begins = s.now
 		s.beginLocked()
 	}
-	i := slices.Index(s.left, g)
-	if i == 0 && s.current.group != nil && s.current.group != h.openGroupOf(g) {
-		i = -1 // the scrubber is still at the group's earlier opening
+	if turn, paused := s.paused[g]; paused { // it is of an earlier opening, or of the closed log
+		turn.end()
+		delete(s.paused, g)
 	}
-	if i != 0 && s.inPass {
-		if i > 0 {
-			s.left = slices.Delete(s.left, i, i+1)
-		}
-		s.left = slices.Insert(s.left, min(1, len(s.left)), g) // a worker may be reading the first
+	next := 0
+	if s.running || s.current.scrub != nil { // the first group has its turn
+		next = min(1, len(s.left))
 	}
+	rest := slices.DeleteFunc(s.left[next:], func(id GroupID) bool { return id == g })
+	s.left = slices.Insert(s.left[:next+len(rest)], next, g)
 }
 
 // Scrub returns the scrubber's progress.

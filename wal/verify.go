@@ -151,29 +151,8 @@ func VerifyGroup(fs fsync.FS, dir string, g segment.GroupID, report func(Finding
 	if err != nil {
 		return Verified{}, err
 	}
-	return verifyGroup(fs, dir, g, report)
-}
-
-// Verify is VerifyGroup for a log of this store that is not open. Like a Scrub, it reads the sealed segments from the
-// disk.
-func (s *Store) Verify(g segment.GroupID, report func(Finding)) (Verified, error) {
-	m, _, _ := format.LoadCachedManifest(s.fs, s.groupDir(g), g) // verifyGroup reports what cannot be read
-	for _, info := range m.Segments {
-		if info.State != format.Sealed {
-			continue
-		}
-		if f, err := s.fs.Open(filepath.Join(s.groupDir(g), format.SegmentName(info.Number)), fsync.ReadOnly); err == nil {
-			if err := format.JoinClose(f.DropCache(0, 0), f); err != nil {
-				return Verified{}, err
-			}
-		}
-	}
-	return verifyGroup(s.fs, s.dir, g, report)
-}
-
-func verifyGroup(fs fsync.FS, dir string, g segment.GroupID, report func(Finding)) (Verified, error) {
 	var x *verifier
-	err := retryOnDamage(func() error {
+	err = retryOnDamage(func() error {
 		x = &verifier{}
 		v, err := viewGroup(fs, dir, g)
 		if format.IsCorrupt(err) || format.IsVersion(err) {

@@ -30,6 +30,8 @@ const (
 	callMembers = 5
 	// callCommands carries a JSON array of commands. The reply is an array of commandReply in the same order.
 	callCommands = 6
+	// callExit carries a status.Exit in JSON. The reply is empty.
+	callExit = 7
 )
 
 // commandReply says how a forwarded command ended.
@@ -63,6 +65,8 @@ func (p *Peers) serve(ctx context.Context, from raftstore.NodeID, request []byte
 		return p.serveMembers(content)
 	case callVersion:
 		return p.serveVersion(ctx, from, content), nil
+	case callExit:
+		return nil, p.exits.record(from, content)
 	case callAdmin:
 		return p.serveAdmin(ctx, content)
 	default:

@@ -21,6 +21,7 @@ type closedReplicas struct {
 	replicas *Replicas
 	opened   func(uid uint64) // is called when a replica is no longer listed
 	workers  int              // for each asker
+	room     int              // see pacedRoom
 
 	awaited sync.WaitGroup // counts the replicas for which the start waits
 	opens   sync.WaitGroup // counts the workers, and the calls of open that have begun
@@ -39,15 +40,15 @@ type closedReplica struct {
 	fromStart bool             // it has been neither open nor dormant since the node's start
 	awaited   bool             // it counts in closedReplicas.awaited
 	deadline  *time.Timer      // opens it in time for its queue's next deadline; may be nil
+	summary   *dormant.Summary // nil unless it is dormant, and its log is not known to differ from that
 
-	// of a replica that has been open in this process
-	stopping sync.WaitGroup // until it has stopped
-	past     *engine.Past   // is set when it has stopped
+	stopping sync.WaitGroup // until a replica that has been open in this process has stopped
+	past     *engine.Past   // is set by then
 }
 
 func newClosedReplicas(r *Replicas, opened func(uid uint64)) *closedReplicas {
 	return &closedReplicas{
-		replicas: r, opened: opened, byUID: make(map[uint64]*closedReplica),
+		replicas: r, opened: opened, room: pacedRoom, byUID: make(map[uint64]*closedReplica),
 		workers: 16 * runtime.GOMAXPROCS(0), // opening a log waits for reads of the disk
 	}
 }
@@ -56,6 +57,10 @@ func newClosedReplicas(r *Replicas, opened func(uid uint64)) *closedReplicas {
 func (s *closedReplicas) allow() {
 	s.mu.Lock()
 	s.running = true
+	past := engine.PastAtStart(time.Now())
+	for _, c := range s.byUID {
+		c.past = past
+	}
 	s.mu.Unlock()
 	s.replicas.registry.WakeAll() // a change may have asked for its queue too early
 }
@@ -94,6 +99,7 @@ func (c *closedReplica) stopped(past *engine.Past) {
 }
 
 func (s *closedReplicas) makeDormantLocked(c *closedReplica, summary *dormant.Summary, untilDue time.Duration) {
+	c.summary = summary
 	s.dormant.Add(summary)
 	if uid := summary.Group.ID; summary.Due != 0 {
 		c.deadline = time.AfterFunc(untilDue-dormant.OpensAhead, func() { s.ask(uid, byDeadline) })
@@ -104,15 +110,16 @@ func (s *closedReplicas) makeDormantLocked(c *closedReplica, summary *dormant.Su
 func (s *closedReplicas) withdraw(summary *dormant.Summary) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if uid := summary.Group.ID; s.dormant.Get(uid) == summary {
+	if uid := summary.Group.ID; s.byUID[uid] != nil && s.byUID[uid].summary == summary {
+		s.byUID[uid].summary = nil
 		s.dormant.Remove(uid)
 		s.askLocked(uid, inBackground)
 	}
 }
 
-// wantedByPeer is raftstore.HostOptions.Wanted. The others may elect and commit before the replica is open, so its
+// wanted is raftstore.HostOptions.Wanted. The others may elect and commit before the replica is open, so its
 // summary no longer answers for it.
-func (s *closedReplicas) wantedByPeer(g raftstore.GroupID) bool {
+func (s *closedReplicas) wanted(g raftstore.GroupID) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.dormant.Remove(uint64(g))
@@ -154,9 +161,11 @@ func (s *closedReplicas) open(uid uint64) {
 	}
 	defer s.opens.Done()
 	c.stopping.Wait()
-	r := s.replicas
+	s.mu.Lock()
+	r, summary := s.replicas, c.summary
+	s.mu.Unlock()
 	if k, ok := r.registry.QueueOf(uid); ok && r.opensUndecided(&k) {
-		q, err := r.open(&k, r.self.replica(&k), c.past)
+		q, err := r.open(&k, r.self.replica(&k), c.past, summary)
 		if _, logged := errors.AsType[*control.Trouble](err); err != nil && !logged {
 			r.dir.Log.Error("queue not opened", "queue", k.Metadata.Name, "err", err)
 		}

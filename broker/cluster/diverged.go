@@ -58,6 +58,12 @@ func (d *divergedSet) find(group, replica uint64) (status.Divergence, bool) {
 	return lists.Lookup(d.list, func(x status.Divergence) bool { return x.Group == group && x.Replica == replica })
 }
 
+func (d *divergedSet) any() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return len(d.list) > 0
+}
+
 // add records a divergence durably.
 func (d *divergedSet) add(x status.Divergence) error {
 	d.writing.Lock()

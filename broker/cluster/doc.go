@@ -14,7 +14,7 @@
 //   - expirer deletes the queues that have been unused for longer than their lifetime allows.
 //   - orphans removes the producer ids and subscriptions of deleted queues and connectors.
 //   - [Revocations] takes back the deliveries of clients that have lost their permission.
-//   - nodeLog logs what happens to the other nodes.
+//   - nodeLog logs what happens to the other nodes, and peerExits keeps the reasons for which they have exited.
 //   - versionKeeper raises the cluster version.
 //
 // A node without seeds is a cluster of its own. It has no Peers, and owns the control log without Raft.

@@ -7,7 +7,6 @@ import (
 
 	"weida/broker/cluster/dormant"
 	"weida/broker/control"
-	"weida/broker/control/feature"
 	"weida/broker/queue/engine"
 	"weida/internal/host/wait"
 	"weida/raftstore"
@@ -18,11 +17,10 @@ import (
 // ClosesIdle reports whether this node leaves the replicas of idle queues closed.
 func (m *Manager) ClosesIdle() bool {
 	replicas := m.Queues.Len() + m.DormantSet.Len() + m.Unopened()
-	return m.Version() >= feature.ClosedReplicas &&
-		(m.c.CloseIdleAfter > 0 || replicas >= cmp.Or(m.c.DormantFrom, dormant.ReplicasMin))
+	return m.c.CloseIdleAfter > 0 || replicas >= cmp.Or(m.c.DormantFrom, dormant.ReplicasMin)
 }
 
-func (m *Manager) openMax() int { return cmp.Or(m.c.OpenMax, dormant.OpenMax) }
+func (m *Manager) openMax() int { return cmp.Or(m.c.OpenMax, dormant.OpenMaxOf(m.c.Memory)) }
 
 // CloseAfter returns how long a queue has to be unused now before its replicas close. requested says that a client has
 // used it since it was opened.
@@ -74,11 +72,11 @@ func (m *Manager) CloseIdle(q *engine.Queue, s *dormant.Summary, untilDue time.D
 	}
 	m.Replicas.host.StopQuietly(q.ID())
 	m.Queues.stop(q)
-	c.stopped(q.Past())
 	if end := q.Group().Status(); end.ReadOnly != nil || uint64(end.Marks.Term) != s.Group.Term ||
 		uint64(end.Marks.Written) != s.Group.Written {
 		m.closed.withdraw(s) // a message of Raft came before the stop
 	}
+	c.stopped(q.Past())
 	m.recordTails(s)
 	return true
 }

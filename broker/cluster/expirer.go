@@ -37,12 +37,15 @@ type expirer struct {
 	mu      sync.Mutex
 	tasks   *tasks                          // guarded by mu; nil unless the node runs
 	running map[*engine.Queue]chan struct{} // guarded by mu; wakes the queue's goroutine
+	// troubles says why the last hand-over of a queue in running has failed. It is guarded by mu.
+	troubles map[*engine.Queue]string
 }
 
 func (e *expirer) start() {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.tasks, e.running = newTasks(), make(map[*engine.Queue]chan struct{})
+	e.troubles = make(map[*engine.Queue]string)
 }
 
 func (e *expirer) stop() {
@@ -85,6 +88,7 @@ func (e *expirer) next(q *engine.Queue) (*engine.LeaderTerm, time.Duration) {
 	left, unused := q.UntilUnused()
 	if term == nil || !unused {
 		delete(e.running, q)
+		delete(e.troubles, q)
 		return nil, 0
 	}
 	return term, left
@@ -117,7 +121,14 @@ func (e *expirer) run(ctx context.Context, q *engine.Queue, wake <-chan struct{}
 // handOverAndExpire returns how long to wait before the next attempt.
 func (e *expirer) handOverAndExpire(ctx context.Context, q *engine.Queue) (time.Duration, error) {
 	began := time.Now()
-	if err := e.movers.handOver(ctx, q); err != nil {
+	err := e.movers.handOver(ctx, q)
+	e.mu.Lock()
+	delete(e.troubles, q)
+	if err != nil {
+		e.troubles[q] = err.Error()
+	}
+	e.mu.Unlock()
+	if err != nil {
 		return retryWait(began), err
 	}
 	return cmp.Or(e.expire(ctx, q), expiryRetry), nil

@@ -24,6 +24,14 @@ func (ms *Movers) mayHandOver(q *engine.Queue) (may bool) {
 	return may
 }
 
+// HandsOver reports whether a queue that this node leads has messages to hand over, and why that has last failed.
+func (m *Manager) HandsOver(q *engine.Queue) (_ bool, trouble string) {
+	m.expirer.mu.Lock()
+	trouble = m.expirer.troubles[q]
+	m.expirer.mu.Unlock()
+	return trouble != "" || m.Movers.mayHandOver(q), trouble
+}
+
 // handOver runs mover.Mover.HandOver for a queue, if that may have work.
 func (ms *Movers) handOver(ctx context.Context, q *engine.Queue) (err error) {
 	if ms.mayHandOver(q) && !ms.runJob(ctx, q, func(ctx context.Context, m *mover.Mover) { err = m.HandOver(ctx) }) {

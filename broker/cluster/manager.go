@@ -24,7 +24,9 @@ import (
 	"weida/broker/internal/datadir"
 	"weida/broker/queue/engine"
 	"weida/broker/wire"
+	"weida/internal/host/memory"
 	"weida/internal/host/wait"
+	"weida/internal/lists"
 	"weida/raftstore"
 	"weida/segment"
 	"weida/wal"
@@ -34,7 +36,7 @@ import (
 func Files() []string {
 	return []string{
 		joinedFile, membersFile, begunFile, versionFile, divergedFile, recovery.RecordFile, recovery.FencedFile, restoredFile,
-		dormant.FileName, dormant.TailsName,
+		exitsFile, dormant.FileName, dormant.TailsName,
 	}
 }
 
@@ -72,8 +74,7 @@ type Config struct {
 	TrustFrom      int
 	OpenMax        int
 	CloseIdleAfter time.Duration
-	ScrubBytes     int64
-	ScrubEvery     time.Duration
+	Memory         memory.Budget
 
 	// Listen opens the node's UDP port, or returns it if it is open.
 	Listen func() (*endpoint.Listener, error)
@@ -125,7 +126,6 @@ type Manager struct {
 	membership membership
 	members    storedMembers
 	displaced  displacement
-	putBack    putBackPeers
 	linked     chan struct{} // capacity 1
 	vacated    chan struct{}
 	vacate     func() // closes vacated, unless it is closed
@@ -140,8 +140,7 @@ type Manager struct {
 	startOrder []uint64 // the uids of the replicas of the start, until OpenQueues returns
 	endOpening func()   // see raftstore.Host.BeginOpening
 
-	dormantScrubbed atomic.Uint64 // bytes
-	unchecked       atomic.Int64  // see Unchecked
+	unchecked atomic.Int64 // see Unchecked
 }
 
 // New reads the node's files and finds its place among the seeds. It starts nothing.
@@ -191,6 +190,7 @@ func New(c Config) (_ *Manager, err error) {
 	}
 	m.Summaries = &dormant.File{Dir: c.Dir}
 	m.closed = newClosedReplicas(m.Replicas, m.queueOpened)
+	m.closed.room = min(pacedRoom, dormant.OpenMaxOf(c.Memory)/3)
 	m.jobs = jobRunner{tasks: m.tasks, done: m.Registry.Wake}
 	m.DormantSet = &m.closed.dormant
 	if err = claimDirectory(c.Dir, c.Store, m.ID()); err == nil {
@@ -209,7 +209,10 @@ func (m *Manager) Configure(o *raftstore.HostOptions) {
 		m.Registry.Read(func(s *control.State) { retired = s.GroupRetired(uint64(g)) })
 		return retired
 	}
-	o.Wanted = m.closed.wantedByPeer
+	o.Wanted = m.closed.wanted
+	o.Closed = func() []raftstore.GroupID {
+		return lists.Map(m.AllDormant(), func(s *dormant.Summary) raftstore.GroupID { return raftstore.GroupID(s.Group.ID) })
+	}
 	o.Compare = func() bool { return wait.Closed(m.Ready()) }
 	if m.Peers != nil {
 		o.Node, o.Transport = m.Peers.number, m.Peers.links
@@ -322,6 +325,7 @@ func (m *Manager) Start(l *endpoint.Listener) {
 		m.tasks.run(m.bootstrap)
 		m.tasks.run(m.linker.run)
 		m.tasks.run(m.leaveIfStale)
+		m.tasks.run(m.announceStop)
 		m.tasks.run(func(ctx context.Context) { m.members.run(ctx, m.Registry, &m.membership, m.Peers) })
 	}
 	m.tasks.run(m.Registry.Reconcile)
@@ -396,6 +400,7 @@ func (m *Manager) Close() {
 	m.nodeLog.close()
 	if m.Peers != nil {
 		m.Peers.links.Close()
+		m.Peers.exits.writes.Wait()
 	}
 }
 
@@ -475,7 +480,6 @@ func (m *Manager) NodeName(id raftstore.NodeID) string {
 
 func (m *Manager) linkEvent(e peer.Event) {
 	m.fence.check(e.Err, m.c.Dir, &m.displaced)
-	m.putBack.note(e)
 	if by, ok := peer.DisownedBy(e.Err); ok {
 		if m.membership.rejectedBy(by) {
 			m.displaced.set(&RemovedError{Number: m.Peers.number})

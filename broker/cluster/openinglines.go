@@ -16,7 +16,7 @@ import (
 const (
 	// pacedWorkers is how many replicas of a paced line may be electing or catching up.
 	pacedWorkers = 256
-	// pacedRoom is by how many the open replicas may grow while a paced line is busy.
+	// pacedRoom is by how many the open replicas may grow while a paced line is busy, if the node has the memory.
 	pacedRoom = 3000
 	// A worker waits for at most pacedWait. If only room was lacking then, many replicas have reason to stay open, and
 	// the room grows by pacedGrowth.
@@ -86,7 +86,7 @@ func (s *closedReplicas) next(kind asker, open int) uint64 {
 	defer s.mu.Unlock()
 	l := &s.lines[kind]
 	if l.openMax == 0 {
-		l.openMax = open + pacedRoom
+		l.openMax = open + s.room
 	}
 	for s.running && len(l.uids) > 0 {
 		uid := l.uids[0]

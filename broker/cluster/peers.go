@@ -40,6 +40,7 @@ type Peers struct {
 	links      *peer.Links
 	batcher    commandBatcher
 	states     linkStates
+	exits      peerExits
 	started    sync.Once
 	host       atomic.Pointer[raftstore.Host] // set when the links start
 	serving    atomic.Bool                    // the control log is open, so calls are answered
@@ -67,6 +68,9 @@ func newPeers(c *Config, r *registry.Registry, event func(peer.Event), requiredV
 	if err := read(c); err != nil {
 		return nil, err
 	}
+	if err := p.exits.load(c.Dir); err != nil {
+		return nil, err
+	}
 	id := c.Store.Identity()
 	o := peer.Options{
 		Cluster: p.birth.ClusterID, Node: p.number, Fingerprint: c.Key, Disk: id.Disk, Incarnation: id.Incarnation,
@@ -75,6 +79,7 @@ func newPeers(c *Config, r *registry.Registry, event func(peer.Event), requiredV
 		Tunnels: func() bool { return requiredVersion() >= feature.Tunnels && !c.NoTunnels },
 		Event: func(e peer.Event) {
 			p.states.record(e)
+			p.exits.note(e)
 			event(e)
 		},
 	}

@@ -92,12 +92,14 @@ func (r *Replicas) mustCatchUp(k *control.Queue, row *control.Replica) (bool, er
 }
 
 // open opens this node's replica of a queue, and creates it if it never existed. An open queue is returned as it is.
-// past is nil unless the replica has been open in this process.
-func (r *Replicas) open(k *control.Queue, row *control.Replica, past *engine.Past) (*engine.Queue, error) {
+// past may be nil. summary is nil unless the replica was dormant.
+func (r *Replicas) open(k *control.Queue, row *control.Replica, past *engine.Past, summary *dormant.Summary) (
+	*engine.Queue, error,
+) {
 	if q := r.queues.Of(k); q != nil {
 		return q, nil
 	}
-	q, err := r.openLog(k, row, past)
+	q, err := r.openLog(k, row, past, summary)
 	if err != nil {
 		return nil, err
 	}
@@ -111,7 +113,9 @@ func (r *Replicas) open(k *control.Queue, row *control.Replica, past *engine.Pas
 }
 
 // openLog opens a queue's group and replays its log.
-func (r *Replicas) openLog(k *control.Queue, row *control.Replica, past *engine.Past) (*engine.Queue, error) {
+func (r *Replicas) openLog(k *control.Queue, row *control.Replica, past *engine.Past, summary *dormant.Summary) (
+	*engine.Queue, error,
+) {
 	if err := r.Diverged(k); err != nil {
 		return nil, err
 	}
@@ -124,7 +128,7 @@ func (r *Replicas) openLog(k *control.Queue, row *control.Replica, past *engine.
 		ClusterVersion: r.version, Observe: r.observe, MoveDue: r.moveDue, Unused: r.unused,
 		ExpiresAtOnce: properties.ExpiresAtOnce,
 		Lost:          r.LossTimes.recorder(k.Metadata.UID), WallClock: r.clocks.Latest, EarliestWallClock: r.clocks.Earliest,
-		AwaitsClocks: r.clocks.Awaits, Restoring: r.restoring(),
+		FixedWallClock: r.clocks.Fixed, AwaitsClocks: r.clocks.Awaits, Restoring: r.restoring(),
 	})
 	if past != nil {
 		q.Continue(past)
@@ -148,6 +152,11 @@ func (r *Replicas) openLog(k *control.Queue, row *control.Replica, past *engine.
 	} else {
 		err = r.openRaft(q, k, row)
 	}
+	if damageReason(err) == reasonCorrupt && row.Owner && summary != nil && summary.State != nil {
+		if err = r.rebuild(summary, err); err == nil {
+			return r.openLog(k, row, past, nil)
+		}
+	}
 	if errors.Is(err, raftstore.ErrNoSuchGroup) {
 		err = fmt.Errorf("the directory %s is missing, though the queue was created here; nothing was created or "+
 			"changed: %w", r.dir.Group(k.Metadata.UID), err)
@@ -156,6 +165,30 @@ func (r *Replicas) openLog(k *control.Queue, row *control.Replica, past *engine.
 		return nil, r.classify(k, row, err)
 	}
 	return q, nil
+}
+
+// rebuiltAside, plus the queue's term, takes the place of a replica's id in the name of a log that was rebuilt.
+const rebuiltAside = 1_000_000_000_000_000
+
+// rebuild sets the damaged log of a dormant owner aside, and makes a new one from the state in its summary.
+func (r *Replicas) rebuild(s *dormant.Summary, damage error) error {
+	g := &s.Group
+	aside := asideOf(g.ID, rebuiltAside+g.Term)
+	r.Damage.found(aside, reasonCorrupt)
+	r.dir.Log.Warn("the log of an empty queue is damaged; it is rebuilt, and nothing is lost", "queue", g.Queue,
+		"group", g.ID, "kept", r.store.AsidePath(aside), "err", damage)
+	if err := r.store.SetAside(aside); err != nil {
+		return err
+	}
+	term := raftstore.Term(g.Term)
+	log, err := r.store.OpenLogFrom(aside.Group, &wal.Origin{
+		Mark: wal.Mark{Term: term, Index: raftstore.Index(g.Written)}, Snapshot: s.State,
+		HardState: wal.HardState{Term: term},
+	})
+	if err != nil {
+		return err
+	}
+	return log.Close()
 }
 
 // openRaft opens a replica of a Raft group. A replica that is marked Made must have its log, which may be that of the

@@ -94,7 +94,7 @@ func (rt *reconcilerRuntime) open(
 	switch {
 	case err != nil:
 	case !mustCatchUp:
-		_, err = rt.replicas.open(k, row, past)
+		_, err = rt.replicas.open(k, row, past, nil)
 	case rt.peers.catchUp(ctx):
 		rt.replicas.caughtUp.Store(true)
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 
 	"weida/broker/endpoint/peer"
 	"weida/internal/host/wait"
@@ -13,6 +14,10 @@ import (
 
 // A node whose replica of the control log has gone back in time or diverged never learns another change. It would route
 // by old bindings, admit revoked clients, and own queues that have moved. So it leaves the cluster, like any copy.
+
+// compareWait is how long a node whose control log has diverged lets its queues meet their leaders before it leaves.
+// The others have probably lost their messages too, and only this node can tell which.
+const compareWait = 3 * time.Second
 
 // staleRegistryError says why the node has left, and what the operator must know of its queues.
 type staleRegistryError struct {
@@ -30,8 +35,13 @@ func (m *Manager) leaveIfStale(ctx context.Context) {
 	if !wait.For(ctx, m.Registry.Stale()) {
 		return
 	}
+	forgot := errors.Is(m.Registry.Err(), raftstore.ErrForgot)
+	if !forgot {
+		wait.Sleep(ctx, compareWait)
+	}
 	cause := &staleRegistryError{text: m.Registry.Err().Error() + m.queuesAtRisk()}
-	if errors.Is(m.Registry.Err(), raftstore.ErrForgot) {
+	m.announceExit(ctx, cause.text)
+	if forgot {
 		m.Peers.links.Leave(peer.PutBack)
 	}
 	m.displaced.set(cause)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"weida/broker/cluster/dormant"
+	"weida/internal/host/wait"
 	"weida/raftstore"
 )
 
@@ -61,7 +62,6 @@ func (m *Manager) OpenQueues() {
 	m.unchecked.Store(int64(len(unread)))
 	m.tasks.run(func(ctx context.Context) { m.checkTails(ctx, unread) })
 	m.tasks.run(watch.run)
-	m.tasks.run(m.scrubDormant)
 }
 
 // StopOpening waits for the replicas that are being opened. The dormant ones then stay closed.
@@ -124,6 +124,26 @@ func (m *Manager) hasTail(s *dormant.Summary, trusted dormant.Trusted) bool {
 		return true
 	}
 	return m.c.Store.HasTail(g, s.Tail)
+}
+
+// After a start, tailsPerCheck tails are read after each tailCheckPause. 100,000 take 200 s or more.
+const (
+	tailsPerCheck  = 25
+	tailCheckPause = 50 * time.Millisecond
+)
+
+// checkTails reads the tails that the start has trusted. It opens a replica whose files were removed or put back.
+func (m *Manager) checkTails(ctx context.Context, summaries []*dormant.Summary) {
+	for i, s := range summaries {
+		if i%tailsPerCheck == 0 && !wait.Sleep(ctx, tailCheckPause) {
+			return
+		}
+		summaries[i] = nil // the replica may open, and its summary is then garbage
+		if m.closed.untouched(s) && !m.c.Store.HasTail(raftstore.GroupID(s.Group.ID), s.Tail) {
+			m.closed.withdraw(s)
+		}
+		m.unchecked.Add(-1)
+	}
 }
 
 // recordTails lets the next start trust the tails of those replicas that are still dormant.

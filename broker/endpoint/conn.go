@@ -216,7 +216,9 @@ func dialNode(ctx context.Context, addr string, o DialOptions, limits *quic.Conf
 }
 
 // dialClient opens a connection with the client protocol.
-func dialClient(ctx context.Context, t *quic.Transport, to net.Addr, o DialOptions, limits *quic.Config) (*Conn, error) {
+func dialClient(ctx context.Context, t *quic.Transport, to net.Addr, o DialOptions, limits *quic.Config) (
+	*Conn, error,
+) {
 	check := verify(o.Trust, func(r Role) bool { return r == RoleNode }, "node")
 	protocol := ALPNMessaging
 	if o.Channels {

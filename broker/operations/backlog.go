@@ -77,6 +77,7 @@ func (l ledQueue) backlog(_ context.Context, query status.BacklogQuery) (status.
 	}
 	holdings, policy, now := holdingsOf(q), q.Policy(), q.Time()
 	facts := status.BacklogFacts{Holders: len(holdings), SingleActive: policy.SingleActiveConsumer}
+	facts.HandsOver, facts.HandOverTrouble = o.cluster.HandsOver(q)
 	if len(holdings) > 0 {
 		first := &holdings[0].longest
 		facts.Longest, facts.NeverReturns = first.For, policy.AckTimeout == 0 && !first.Leased

@@ -37,7 +37,7 @@ func (o *Node) Counters() status.Counters {
 	out.Consensus = o.c.Consensus
 	scrub := o.c.Host.Scrub()
 	out.Scrub = status.ScrubCounters{
-		Bytes: scrub.Bytes + o.cluster.DormantScrubbed(), Passes: scrub.Passes, PassAge: -1,
+		Bytes: scrub.Bytes, Passes: scrub.Passes, PassAge: -1,
 		Found: scrub.Found, Mended: scrub.Mended, Open: scrub.Open,
 	}
 	if scrub.SincePass >= 0 {

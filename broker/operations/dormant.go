@@ -31,10 +31,16 @@ func (o *Node) dormantLive(s *dormant.Summary) (_ status.Live, answers bool) {
 	if !o.links().Answers(dormantparts.MembersOf(s), &r) {
 		return status.Live{}, false
 	}
-	live := r.LiveAt(o.cluster.Clocks.Own().UnixMilli())
+	live := r.LiveAt(o.fixedTime())
 	live.Leader = o.c.Name
 	setNotices(&live, s.Group.Queue, o.defaultsNotices(s.Group.Queue))
 	return live, true
+}
+
+// fixedTime returns the time by which the messages of dormant queues age, in milliseconds since 1970.
+func (o *Node) fixedTime() int64 {
+	now, _ := o.cluster.Clocks.Fixed()
+	return now.UnixMilli()
 }
 
 // dormantCounts is polledCounts for the counts of a dormant replica.

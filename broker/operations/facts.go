@@ -113,6 +113,8 @@ func (o *Node) factsAbout(group uint64, records []*control.Queue) status.Facts {
 		Groups:        []status.Group{status.GroupOf(o.registry.Group().Status(), "", raftstore.TickEvery)},
 	}
 	f.Latency, f.Kafka, f.Unopened = o.c.Latency.Histograms(), o.Ports.Kafka.Load(), o.cluster.Unopened()
+	f.FixedAt = o.fixedTime()
+	f.Exits = o.cluster.Exits()
 	f.Unchecked = o.cluster.Unchecked()
 	f.Slow = string(o.slow.Sign())
 	f.Tunnels = o.cluster.Peers.Tunnels()
@@ -216,8 +218,12 @@ func (o *Node) othersBriefly(ctx context.Context, own dormantparts.Parts, uids [
 	request := briefRequest{own.Digests(), uids}
 	return o.askForFacts(ctx, func(node uint64) (*status.Facts, error) {
 		reply, err := readBriefFacts.on(ctx, o, node, request)
-		if reply.Facts != nil {
-			reply.Facts.Dormant = own.Resolve(reply.Dormant)
+		if f := reply.Facts; f != nil {
+			ahead := cmp.Or(f.FixedAt, f.At) - o.fixedTime() // each node has fixed its time at its own start
+			for i := range reply.Dormant.Others {
+				reply.Dormant.Others[i].At -= ahead
+			}
+			f.Dormant = own.Resolve(reply.Dormant)
 		}
 		return reply.Facts, err
 	})

@@ -89,7 +89,7 @@ func (o *Node) Flows() status.Flows { return o.cluster.Queues.Flows() }
 // Served implements admin.Node.
 func (o *Node) Served() iter.Seq2[uint64, status.Live] {
 	return func(yield func(uint64, status.Live) bool) {
-		list, links, now := o.replicas(), o.sharedLinks(), o.cluster.Clocks.Own().UnixMilli()
+		list, links, now := o.replicas(), o.sharedLinks(), o.fixedTime()
 		for _, k := range list.singles {
 			if live, ok := o.liveOfQueue(k); ok && !yield(k.Metadata.UID, live) {
 				return

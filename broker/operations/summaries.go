@@ -25,7 +25,7 @@ const (
 	changesInPoll  = 200
 	// summaryPauseMax limits how long a queue that was used again has to be idle before its next summary.
 	summaryPauseMax = 5 * time.Minute
-	// dormantBytesMax limits the log of a dormant replica, because it is verified in one piece.
+	// dormantBytesMax limits the log of a dormant replica, because its first request waits until it is open.
 	dormantBytesMax = 64 << 20
 	// closingWorkers is how many replicas one caller closes at a time. They share their flushes. More would occupy
 	// the host's workers, which also store the votes of a queue that a client waits for.
@@ -183,7 +183,7 @@ func (o *Node) summarize(q *engine.Queue) *dormant.Summary {
 	if !dormant.MayClose(idleness) {
 		return nil
 	}
-	s := &dormant.Summary{At: o.cluster.Clocks.Own().UnixMilli()}
+	s := &dormant.Summary{At: o.cluster.Clocks.Latest().UnixMilli(), FixedAt: o.fixedTime()}
 	var k control.Queue
 	var settled bool
 	o.registry.Read(func(state *control.State) {
@@ -193,10 +193,15 @@ func (o *Node) summarize(q *engine.Queue) *dormant.Summary {
 		s.Cluster = dormant.ClusterDigest(state)
 	})
 	if !settled || isTroubled(&raft) || o.c.Host.DiskOf(raftstore.NodeID(o.number()))&raftstore.DiskNoSpace != 0 ||
-		!dormant.AtRest(&raft, &k, o.reachesOrIs) || !dormant.Replaceable(q, &k) ||
+		!dormant.AtRest(&raft, &k, o.reachesOrIs) ||
 		raft.Store.LogBytes+raft.Store.PayloadBytes+raft.Store.LargeBytes > dormantBytesMax {
 		return nil
 	}
+	state, replaceable := dormant.Replaceable(q, &k)
+	if !replaceable {
+		return nil
+	}
+	s.State = state
 	if idleness.Timed {
 		s.Due = s.At + idleness.Until.Milliseconds()
 	}

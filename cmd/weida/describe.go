@@ -383,6 +383,9 @@ func (s sheet) live(it *adminclient.Resource) {
 		return
 	}
 	s.row("leader", "%s · term %d", l.Leader, l.Term)
+	if l.Dormant {
+		s.row("dormant", "its replicas are closed, and open at its next use")
+	}
 	s.row("messages", "%s", accountOf(l))
 	if sum := l.Present() + l.Removed(); sum != l.In {
 		s.row("", "! the counts add up to %d, not %d; this is a bug in weida, please report it", sum, l.In)

@@ -182,8 +182,8 @@ func printVerdict(out io.Writer, v *status.Verdict, pause string) {
 	}
 }
 
-const forceReplaceUsage = "replace a node that still answers, or that has a queue's only copy or is needed for its " +
-	"majority"
+const forceReplaceUsage = "replace a node that still answers, that has the only copy of a queue or of some messages, " +
+	"or that a majority needs"
 
 func newNodeReplace() *cobra.Command {
 	cmd := &cobra.Command{

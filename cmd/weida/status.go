@@ -234,12 +234,16 @@ func statusText(c *status.ClusterStatus, all bool) []byte {
 				continue
 			}
 		}
+		var dormant string
+		if g.Dormant {
+			dormant = " (dormant)"
+		}
 		term := int64(g.Term)
 		if term == 0 {
 			term = -1 // unknown
 		}
-		fmt.Fprintf(w, "%s\t%s\t%s\t%d of %d\t%s\t%s\t%s\n", g.Health, g.Group, wording.OrDash(g.Leader), g.InStep, g.Factor,
-			count(g.BehindEntries), span(g.BehindMS), count(term))
+		fmt.Fprintf(w, "%s\t%s\t%s\t%d of %d\t%s\t%s\t%s%s\n", g.Health, g.Group, wording.OrDash(g.Leader), g.InStep, g.Factor,
+			count(g.BehindEntries), span(g.BehindMS), count(term), dormant)
 	}
 	_ = w.Flush() // writes to a buffer cannot fail
 	writeRemarks(&b, c)

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"weida/broker/api/adminclient"
 	"weida/broker/api/status"
 	"weida/broker/control"
 )
@@ -132,5 +133,18 @@ func TestWaitShowsTheProgressOfAStart(t *testing.T) {
 	const head = "healthy: 1 of 1 groups are healthy, 1 of 1 nodes answer; n1 has "
 	if want := head + "8 logs left to open\n" + head + "1 log left to open\n"; out.String() != want {
 		t.Errorf("got\n%swant\n%s", &out, want)
+	}
+}
+
+func TestStatusAndDescribeNameADormantQueue(t *testing.T) {
+	s := status.ClusterStatus{Groups: []status.GroupState{{Group: "queue/q", Health: status.Healthy, Dormant: true}}}
+	if text := string(statusText(&s, false)); !strings.Contains(text, " (dormant)\n") {
+		t.Errorf("the status is:\n%s", text)
+	}
+	var out bytes.Buffer
+	it := &adminclient.Resource{Kind: control.KindQueue, Spec: []byte("{}"), Live: &status.Live{Dormant: true}}
+	must(t, describe(&out, it, nil, time.Now()))
+	if !strings.Contains(out.String(), "\n  dormant ") {
+		t.Errorf("the description is:\n%s", &out)
 	}
 }

@@ -7431,6 +7431,23 @@ components:
       - node
       - incarnation
       - connection
+    Exit:
+      type: object
+      properties:
+        node:
+          type: integer
+          format: uint64
+        disk:
+          type: string
+        why:
+          type: string
+        diverged:
+          type: array
+          items:
+            $ref: "#/components/schemas/Divergence"
+      required:
+      - node
+      - why
     Facts:
       type: object
       properties:
@@ -7452,11 +7469,22 @@ components:
           type: array
           items:
             $ref: "#/components/schemas/Group"
+        fixedAt:
+          type: integer
+          format: int64
+        exits:
+          type: array
+          items:
+            $ref: "#/components/schemas/Exit"
         reached:
           type: array
           items:
             type: integer
             format: uint64
+        tunnels:
+          type: array
+          items:
+            $ref: "#/components/schemas/Tunnel"
         slow:
           type: string
         clockOffsetMs:
@@ -7877,6 +7905,8 @@ components:
             type: integer
             format: uint64
         changing:
+          type: boolean
+        dormant:
           type: boolean
         unlisted:
           type: integer
@@ -8756,6 +8786,8 @@ components:
         refused:
           type: integer
           format: uint64
+        dormant:
+          type: boolean
         notices:
           anyOf:
           - type: array
@@ -11576,6 +11608,18 @@ components:
       required:
       - fingerprint
       - role
+    Tunnel:
+      type: object
+      properties:
+        node:
+          type: integer
+          format: uint64
+        via:
+          type: integer
+          format: uint64
+      required:
+      - node
+      - via
     UnusedNode:
       type: object
       properties:

@@ -190,7 +190,8 @@ func (c *closer) summarize(r *replica) *dormant.Summary {
 	n, state := c.n, c.n.controller.state
 	raft, idleness := r.queue.Group().Status(), n.o.bug.idleness(r.queue)
 	k, _ := state.QueueOf(uint64(r.id))
-	if !dormant.MayClose(idleness) || !dormant.Settled(&k) || !dormant.Replaceable(r.queue, &k) ||
+	_, replaceable := dormant.Replaceable(r.queue, &k)
+	if !dormant.MayClose(idleness) || !dormant.Settled(&k) || !replaceable ||
 		!dormant.AtRest(n.o.bug.rest(raft), &k, n.controller.Reachable) ||
 		raft.ReadOnly != nil || n.host.DiskOf(n.id)&raftstore.DiskNoSpace != 0 {
 		return nil

@@ -55,6 +55,10 @@ type BacklogFacts struct {
 	SingleActive bool
 	Retries      uint64 // the delayed messages that wait after a failed attempt
 	FirstDue     time.Duration
+	// HandsOver says that the queue passes its messages to the other queues of a hashing exchange. HandOverTrouble is why
+	// the last attempt has failed, or "".
+	HandsOver       bool
+	HandOverTrouble string
 }
 
 // Reasons explains each state in which the queue has messages.
@@ -69,9 +73,12 @@ func (f *BacklogFacts) Reasons(l *Live) []string {
 	add(l.Blocked, "blocked", "they wait for earlier messages of their groups, which `weida get message-groups` lists")
 	add(l.Unsettled, "unsettled", f.whyUnsettled())
 	add(l.Delayed, "delayed", f.whyDelayed())
-	if l.DeadLetterTrouble != "" {
+	switch {
+	case l.DeadLetterTrouble != "":
 		add(l.Dead, "dead", l.DeadLetterTrouble)
-	} else {
+	case f.HandsOver:
+		add(l.Dead, "moving", f.whyHandOver())
+	default:
 		add(l.Dead, "dead", "the move to the dead-letter queue is under way")
 	}
 	return reasons
@@ -83,6 +90,8 @@ func (f *BacklogFacts) whyReady(l *Live) string {
 		return "the queue cannot write its log: " + l.Trouble
 	case l.Pause != nil:
 		return "the queue has been " + l.Pause.String()
+	case f.HandsOver:
+		return f.whyHandOver()
 	case l.Consumers == 0:
 		return "no consumer is connected"
 	case l.Unsettled == 0:
@@ -91,6 +100,14 @@ func (f *BacklogFacts) whyReady(l *Live) string {
 		return "the single active consumer takes no more until messages are settled"
 	}
 	return "every consumer is busy, or holds as many messages as its prefetch allows"
+}
+
+func (f *BacklogFacts) whyHandOver() string {
+	why := "its last consumer has left, so they go to the other queues of its hashing exchange"
+	if f.HandOverTrouble != "" {
+		why += "; that waits: " + f.HandOverTrouble
+	}
+	return why
 }
 
 func (f *BacklogFacts) whyUnsettled() string {

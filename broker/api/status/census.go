@@ -161,7 +161,7 @@ func (c *census) addDormant(v *view, reports *dormantReports) {
 	for d := reports; d != nil && d.DormantReplica != nil; d = d.next {
 		if d.Live != nil && d.Term == v.leader.Term && d.Written == v.leader.Written {
 			leader := *v.leader
-			leader.Live = new(d.LiveAt(c.Now))
+			leader.Live = new(d.LiveAt(c.fixedNow()))
 			leader.Live.Leader = c.nameOf(v.node)
 			v.leader = &leader
 		}
@@ -209,7 +209,7 @@ func (c *census) liveAt(at int) (_ Live, known bool) {
 	case v.queue == &c.Registry.Queues[at] && v.leader.Live != nil:
 		return *v.leader.Live, true
 	case v.queue != &c.Registry.Queues[at] && e.dormant.Live != nil && 2*len(v.reports) > v.factor:
-		return e.dormant.LiveAt(c.Now), true
+		return e.dormant.LiveAt(c.fixedNow()), true
 	}
 	return Live{}, false
 }

@@ -15,7 +15,7 @@ type DormantReplica struct {
 	Term    uint64 `json:"t"`
 	Written uint64 `json:"w"`
 	Leader  uint64 `json:"l"` // the number of the node that has led last; 0 if the replica is an owner
-	// Live is nil if the report leaves the counts to another node. Its ages are as of At, in milliseconds since 1970.
+	// Live is nil if the report leaves the counts to another node. Its ages are as of At, on the clock of Facts.FixedAt.
 	Live *Live `json:"live"`
 	At   int64 `json:"at"`
 }
@@ -23,6 +23,7 @@ type DormantReplica struct {
 // LiveAt returns the counts with the ages that they have at a time. Live must not be nil.
 func (r *DormantReplica) LiveAt(now int64) Live {
 	live, passed := *r.Live, float64(max(now-r.At, 0))/1000
+	live.Dormant = true
 	live.Refused = 0 // it counts from the node's start
 	for _, age := range []*float64{&live.OldestAgeSeconds, &live.OldestReadyAgeSeconds} {
 		if *age > 0 {
@@ -31,6 +32,9 @@ func (r *DormantReplica) LiveAt(now int64) Live {
 	}
 	return live
 }
+
+// fixedNow returns the time for LiveAt. It is that of the node that has gathered the facts.
+func (c *Cluster) fixedNow() int64 { return cmp.Or(c.Facts[0].FixedAt, c.Now) }
 
 func (r *DormantReplica) endsLike(other *DormantReplica) bool {
 	return r.Term == other.Term && r.Written == other.Written && r.Leader == other.Leader

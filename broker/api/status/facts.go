@@ -16,6 +16,10 @@ type Facts struct {
 	Groups []Group `json:"groups"`
 	// Dormant has the dormant replicas that Groups leaves out, in parts that are shared and never change.
 	Dormant [][]DormantReplica `json:"-"`
+	// FixedAt is At on the clock of the node's dormant replicas, which no step of a wall clock moves.
+	FixedAt int64 `json:"fixedAt,omitempty"`
+	// Exits are the peers that have exited on purpose, and have not returned.
+	Exits []Exit `json:"exits,omitempty"`
 	// Reached has the numbers of the nodes to which it has a link, and its own. It is left out without dormant replicas.
 	Reached []uint64 `json:"reached,omitempty"`
 	// Tunnels are its links that pass through another node.

@@ -55,6 +55,8 @@ type GroupState struct {
 	CommittedVoters []uint64 `json:"committedVoters"`
 	CurrentVoters   []uint64 `json:"currentVoters"`
 	Changing        bool     `json:"changing"` // the two differ, or the configuration is joint
+	// Dormant says that the queue is closed until it is used.
+	Dormant bool `json:"dormant,omitempty"`
 	// Unlisted counts the dormant queues in the same state that a brief list leaves out.
 	Unlisted int `json:"unlisted,omitempty"`
 }
@@ -105,6 +107,7 @@ func (c *Cluster) reportedState(v *view) GroupState {
 		return s
 	}
 	s.Leader, s.LeaderNode, s.Term = c.nameOf(v.node), v.node.Node, g.Term
+	s.Dormant = g.Dormant
 	s.Committed, s.Waiting, s.StalledMS = g.Committed, g.Waiting, g.StalledMS
 	present := attendance{heard: 1, answering: 1, reached: 1}
 	if r := g.Replication; r != nil {

@@ -57,6 +57,8 @@ type Live struct {
 	Pause *Pause `json:"pause,omitempty"`
 	// Refused counts the publishes that a limit has refused while this node led, since the node started.
 	Refused uint64 `json:"refused,omitempty"`
+	// Dormant says that the queue is closed until it is used.
+	Dormant bool `json:"dormant,omitempty"`
 	// Notices is nil unless the queue needs attention. It is a pointer, so that Live stays comparable.
 	Notices *[]Notice `json:"notices,omitempty"`
 }

@@ -93,6 +93,9 @@ func CheckLeaving(c *Cluster, m control.Mutation, dry bool) (Verdict, error) {
 	if err := c.checkLastHold(n); err != nil || dry {
 		return v, err
 	}
+	if c.hasLastCopies(n) {
+		return v, unsafe("%s; do what that says, or give the data up with `weida node replace --force`", whyLastCopies)
+	}
 	if !v.OK {
 		f := v.Findings[0]
 		return v, unsafe("the node is needed by %s: %s; needed: %s",
@@ -121,6 +124,9 @@ func CheckReplacing(c *Cluster, m control.Mutation, force bool) error {
 	if c.answers(n.Number()) {
 		return unsafe("the node is running, and a replacement gives up its data; stop " +
 			"it first, or use --force")
+	}
+	if c.hasLastCopies(n) {
+		return unsafe("%s; copy that directory to a safe place, and use --force", whyLastCopies)
 	}
 	var needy []string
 	for i := range c.Registry.Queues {

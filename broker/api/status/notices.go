@@ -85,7 +85,8 @@ func (c *census) notices() []Notice {
 	}
 	views := c.views
 	return append(list, slices.Concat(unmetNotices(views), lossNotices(views), c.stoppedNotices(), c.certificateNotices(),
-		c.memoryNotices(), c.slowNotices(), c.tunnelNotices(), c.repairNotices(), c.zoneNotices(), c.learnerNotices(views),
+		c.memoryNotices(), c.slowNotices(), c.tunnelNotices(), c.exitNotices(),
+		c.repairNotices(), c.zoneNotices(), c.learnerNotices(views),
 		c.clockNotices(), c.historyNotices(), c.saturationNotices(), c.redoNotices(), pauseNotices(views),
 		leaderNotices(views),
 		c.quotaNotices(), c.overrunNotices(), c.routeGapNotices(),

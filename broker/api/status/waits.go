@@ -37,6 +37,11 @@ func (c *Cluster) keepsAllMembers() bool {
 
 // forLostMember returns what to do about a member that will not return.
 func (c *Cluster) forLostMember() string {
+	for i := range c.Registry.Nodes {
+		if n := &c.Registry.Nodes[i]; c.hasLastCopies(n) {
+			return "keep the disk of " + n.Metadata.Name + ", which has what the others have lost"
+		}
+	}
 	if c.keepsAllMembers() {
 		return "`weida node replace` replaces a node that is gone for good"
 	}

@@ -31,6 +31,9 @@ type Set struct {
 	readings map[uint64]reading     // guarded by mu; by node number
 	sorted   atomic.Pointer[bounds] // of readings; never nil
 	hasPeers atomic.Bool
+
+	firstLows map[uint64]int64 // guarded by mu; this node's clock as 0, and the first readings of the first two peers
+	fixed     atomic.Int64     // their lower median
 }
 
 // reading bounds what a peer's wall clock showed at the epoch, in microseconds since 1970.
@@ -45,14 +48,33 @@ func NewSet(monotonic, wall func() time.Time) *Set {
 	s.first = make(chan struct{})
 	s.closeFirst = sync.OnceFunc(func() { close(s.first) })
 	s.sorted.Store(new(bounds))
+	s.firstLows = make(map[uint64]int64)
+	s.fix(0, wall().UnixMicro())
 	return s
 }
 
 // Record notes a peer's answer that has just arrived. asked is when the request left, on the monotonic clock.
 func (s *Set) Record(node uint64, wall, asked time.Time) {
 	r := reading{wall.Add(s.epoch.Sub(s.monotonic())).UnixMicro(), wall.Add(s.epoch.Sub(asked)).UnixMicro()}
-	s.update(func() { s.readings[node] = r })
+	s.update(func() {
+		s.readings[node] = r
+		s.fix(node, r.low)
+	})
 	s.closeFirst()
+}
+
+// fix takes the first reading of a clock, until there are three. That many outvote a wrong one.
+func (s *Set) fix(node uint64, low int64) {
+	if _, known := s.firstLows[node]; !known && len(s.firstLows) < 3 {
+		s.firstLows[node] = low
+		s.fixed.Store(slices.Sorted(maps.Values(s.firstLows))[(len(s.firstLows)-1)/2])
+	}
+}
+
+// Fixed is Earliest as it was at the node's start, plus the monotonic time since. No later step of the clocks moves it.
+func (s *Set) Fixed() (_ time.Time, compared bool) {
+	compared = s.Compared() // first, so that the time rests on that reading
+	return time.UnixMicro(s.fixed.Load()).Add(s.monotonic().Sub(s.epoch)), compared
 }
 
 // FirstReading is closed by the first Record.

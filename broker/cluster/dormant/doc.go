@@ -11,7 +11,8 @@
 //     that log. Members whose nodes are down do not count.
 //   - the queue has no consumer, open delivery, dead letter, pause, notice, lifetime or history, and no deadline within
 //     a minute
-//   - it has three replicas or no messages, because an open replica survives a damaged entry, and a closed one does not
+//   - it has another copy, because a closed log does not open with a damaged entry. That is two other replicas, or else
+//     the summary's snapshot of a queue without messages.
 //
 // # Closing
 //
@@ -38,7 +39,7 @@
 //   - a change of the queue's record, of the nodes or of the cluster version: The reconciler has work.
 //   - a step of the cluster's time of day, if the queue has messages or a deadline: The leader has to record it.
 //   - a full disk: The leaders have to move, and the status has to say which queues suffer.
-//   - damage, which a scrub of the closed log finds: Only an open replica is repaired.
+//   - damage, which the host's scrubber finds in the closed log: Only an open replica is repaired.
 //
 // A node that is down opens nothing: the first request elects among the others. A summary gives counts only once it has
 // been compared with a majority of its members. A node whose process has paused compares all summaries again.

@@ -50,6 +50,7 @@ func (f *File) Load() (map[uint64]*Summary, error) {
 			return
 		}
 		if s := new(Summary); json.Unmarshal(text, s) == nil {
+			s.FixedAt = s.At // the two clocks agree at the start
 			summaries[uid] = s
 		}
 	})

@@ -6,6 +6,7 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/queue/engine"
+	"weida/internal/host/memory"
 	"weida/raftstore"
 )
 
@@ -16,17 +17,27 @@ const (
 	ReplicasMin = 500
 	// TrustFrom is the number of replicas from which a start trusts Tails. The logs of fewer are read within seconds.
 	TrustFrom = 10_001
-	// CloseAfter is how long a queue has to be unused before its replicas close. On a node with more than OpenMax open
+	// CloseAfter is how long a queue has to be unused before its replicas close. On a node with more than OpenMaxOf open
 	// replicas it is CrowdedCloseAfter.
 	CloseAfter        = 2 * time.Minute
-	OpenMax           = 10_000
 	CrowdedCloseAfter = 2 * time.Second
-	// UnrequestedShare divides OpenMax for a replica that no client has used since it was created or opened. A node
+	// UnrequestedShare divides OpenMaxOf for a replica that no client has used since it was created or opened. A node
 	// then has few open ones while all queues are created, changed or caught up.
 	UnrequestedShare = 10
 	// OpensAhead is how long before a deadline a replica opens. Thousands of queues may be due together.
 	OpensAhead = 30 * time.Second
+
+	openMax = 10_000
+	// openBytes is the memory of an open replica, with what it needs while it elects and catches up.
+	openBytes = 40 << 10
+	// stateMax limits Summary.State, which must cost less than an open replica.
+	stateMax = 16 << 10
 )
+
+// OpenMaxOf returns how many idle replicas a node with a budget keeps open.
+func OpenMaxOf(b memory.Budget) int {
+	return int(min(b.Part(memory.OpenReplicasDivisor)/openBytes, openMax))
+}
 
 // MayClose reports whether a queue's state lets its replica be dormant. Closing must be worth an opening.
 func MayClose(i engine.Idleness) bool { return i.Idle && (!i.Timed || i.Until > 2*OpensAhead) }
@@ -42,9 +53,19 @@ func Settled(k *control.Queue) bool {
 }
 
 // Replaceable reports whether a replica may fail to open without a loss. An open replica survives a damaged entry, but
-// a closed one does not open.
-func Replaceable(q *engine.Queue, k *control.Queue) bool {
-	return len(k.Status.Placement) >= 3 || q.Counts().Present() == 0
+// a closed one does not open. It therefore needs other replicas, or else a state without messages for its summary.
+func Replaceable(q *engine.Queue, k *control.Queue) (state []byte, ok bool) {
+	if len(k.Status.Placement) >= 3 {
+		return nil, true
+	}
+	if !q.Owned() || q.Counts().Present() > 0 {
+		return nil, false
+	}
+	q.View().Pieces(func(b []byte) bool {
+		state = append(state, b...)
+		return len(state) <= stateMax
+	})
+	return state, len(state) <= stateMax
 }
 
 // AtRest reports whether a replica has flushed and applied its whole log, and its group is quiescent under the planned

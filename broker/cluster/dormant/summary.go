@@ -22,12 +22,16 @@ type Summary struct {
 	Cluster uint64 `json:"cluster"` // the result of ClusterDigest
 	Tail    []byte `json:"tail"`    // the result of wal.Store.Tail
 
-	At    int64        `json:"at"`            // when it was made, in milliseconds since 1970
+	At    int64        `json:"at"`            // the cluster's time of day then, in milliseconds since 1970
 	Due   int64        `json:"due,omitempty"` // the time of the queue's next deadline, on the same clock; 0 for none
 	Group status.Group `json:"group"`
 	Size  quota.Size   `json:"size"`
 	// Counts takes the place of Group.Live in the summary of a follower.
 	Counts *status.Live `json:"counts,omitempty"`
+	// State is the snapshot of a queue that has no other replica. It replaces the log if that is damaged.
+	State []byte `json:"state,omitempty"`
+	// FixedAt is At on the clock of clocks.Set.Fixed. Ages count from it.
+	FixedAt int64 `json:"-"`
 }
 
 // Leads reports whether the replica was its queue's leader or owner.

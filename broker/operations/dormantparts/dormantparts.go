@@ -142,7 +142,7 @@ func MembersOf(s *dormant.Summary) []uint64 {
 // BriefOf returns the brief report of a dormant replica.
 func BriefOf(s *dormant.Summary) status.DormantReplica {
 	g := &s.Group
-	r := status.DormantReplica{UID: g.ID, Term: g.Term, Written: g.Written, Live: s.Live(), At: s.At}
+	r := status.DormantReplica{UID: g.ID, Term: g.Term, Written: g.Written, Live: s.Live(), At: s.FixedAt}
 	if g.Replication != nil {
 		r.Leader = g.Replication.LeaderNode
 	}

@@ -51,6 +51,7 @@ type queueClock struct {
 	source    Clock
 	wall      func() time.Time         // Options.WallClock
 	earliest  func() (time.Time, bool) // Options.EarliestWallClock
+	fixed     func() (time.Time, bool) // Options.FixedWallClock
 	awaits    func() bool              // Options.AwaitsClocks or Options.Restoring
 	restoring func() bool              // Options.Restoring or spec.restoring
 	epoch     time.Time                // the origin of nextStamp
@@ -66,9 +67,9 @@ type queueClock struct {
 	live      reading       // the last Tick that was applied as it was made
 	fromWall  time.Duration // how much of now the wall clock has supplied
 	last      tick          // the last one applied
-	missed    missedTick    // zero unless last may be old, and this replica has not led since with its age known
+	missed    missedTick    // zero unless the age of last may change when the node has read more clocks
 	assumed   uint64        // the queue time up to which the wall clock has advanced last, or 0
-	earlier   *pastClock    // nil unless this replica was open in this process before
+	earlier   *pastClock    // see Past; may be nil
 	issued    uint64        // the time of the last Tick that this leader made
 	leading   bool
 	stopped   bool // by Queue.StopTime
@@ -110,6 +111,7 @@ type pastClock struct {
 	fromWall time.Duration
 	missed   missedTick
 	assumed  uint64
+	start    time.Time // zero unless the log has been closed since the node's start at that moment
 }
 
 // timing is what the state and its delivery policy ask of the clock.
@@ -133,7 +135,8 @@ type timing struct {
 //     Tick and the moment at which it applied it, if that is positive. If it had applied an earlier Tick live, it adds
 //     at most what its monotonic clock allows since that one. That wall time is from Options.WallClock of the Tick's
 //     leader to Options.EarliestWallClock of the new one. Deadlines are early or late by at most the difference between
-//     their errors. It does not count for idempotency keys or for the queue's lifetime.
+//     their errors. It does not count for idempotency keys or for the queue's lifetime. A replica that stays closed at
+//     the node's start counts as if it had been opened then, by Options.FixedWallClock.
 //     [Queue.TimeFromWall] reports such a leader. While Options.AwaitsClocks holds, a leader adds nothing, and nothing
 //     is ever added to its Ticks. The same holds for the Ticks of a clock that has gone back and is not compared.
 //  4. An ack timeout counts from the proposal of the command that made the delivery. While the log is slow to commit,
@@ -304,11 +307,12 @@ func (c *queueClock) resolved(t uint64, lost bool) {
 	}
 }
 
-// applied notes a Tick that is not below the state's queue time. missed says that the Tick may be old.
+// applied notes a Tick that is not below the state's queue time. missed says that the Tick may be old, and stored that
+// the log had it when it was opened.
 //
 // A follower continues from the last Tick alone. An earlier one could put it ahead, because the clock of a leader may
 // have lost time since.
-func (c *queueClock) applied(t uint64, wall int64, missed bool) {
+func (c *queueClock) applied(t uint64, wall int64, missed, stored bool) {
 	c.ticked.Store(true)
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -323,7 +327,12 @@ func (c *queueClock) applied(t uint64, wall int64, missed bool) {
 		if c.live.time != 0 {
 			c.missed.ageMax = max(c.live.advanced(now), t) - t
 		}
-		c.addMissedLocked()
+		if stored && c.earlier != nil && !c.earlier.start.IsZero() {
+			c.missed.appliedAt = c.earlier.start
+			c.addMissedLocked(c.fixed)
+		} else if c.addMissedLocked(c.earliest) && !c.awaits() {
+			c.missed = missedTick{} // a later step of the clocks must not change its age
+		}
 		return
 	}
 	c.live = reading{t, now}
@@ -333,9 +342,10 @@ func (c *queueClock) applied(t uint64, wall int64, missed bool) {
 }
 
 // addMissedLocked sets the clock to the missed Tick plus its age, which is 0 while the node awaits its peers' clocks.
-func (c *queueClock) addMissedLocked() {
+// It reports whether the wall clock rests on several nodes.
+func (c *queueClock) addMissedLocked(wallClock func() (time.Time, bool)) bool {
 	awaits := c.awaits()
-	wall, compared := c.earliest()
+	wall, compared := wallClock()
 	c.compared.Store(compared)
 	age := c.missedAgeLocked(wall)
 	if awaits {
@@ -345,6 +355,7 @@ func (c *queueClock) addMissedLocked() {
 	if c.assumed = 0; age > 0 {
 		c.assumed = c.now.time
 	}
+	return compared
 }
 
 // missedAgeLocked returns how old the missed Tick was when it was applied. wall is the time of day now.
@@ -358,8 +369,8 @@ func (c *queueClock) catchUpLocked() {
 	if !c.leading || c.missed == (missedTick{}) || c.stopped || c.awaits() {
 		return
 	}
-	if _, compared := c.earliest(); compared { // the node may have read its peers' clocks since
-		c.addMissedLocked()
+	if _, compared := c.fixed(); compared { // the node may have read its peers' clocks since
+		c.addMissedLocked(c.fixed)
 	}
 	c.missed = missedTick{}
 }

@@ -50,7 +50,7 @@ func (c *queueClock) timeAsLeader() uint64 {
 	if c.missed == (missedTick{}) {
 		return t
 	}
-	wall, _ := c.earliest()
+	wall, _ := c.fixed()
 	return max(t, reading{c.last.time + c.missedAgeLocked(wall), c.missed.appliedAt}.advanced(now))
 }
 
@@ -85,13 +85,17 @@ type Past struct {
 	session uint64 // the last number that was used
 }
 
+// PastAtStart returns the Past of the replicas that a node begins to open at a moment, or leaves closed.
+func PastAtStart(at time.Time) *Past { return &Past{clock: pastClock{start: at}} }
+
 // Past is called after Stop.
 func (q *Queue) Past() *Past {
 	c := &q.clock
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return &Past{
-		clock: pastClock{c.last, c.now, c.fromWall, c.missed, c.assumed}, live: c.live, session: q.sessions.last.Load(),
+		clock: pastClock{c.last, c.now, c.fromWall, c.missed, c.assumed, time.Time{}}, live: c.live,
+		session: q.sessions.last.Load(),
 	}
 }
 
@@ -105,12 +109,12 @@ func (q *Queue) Continue(p *Past) {
 	q.clock.live = p.live
 }
 
-// wallSteppedWhileClosed reports whether the replica was opened again, and the time of day is no longer what the last
-// Tick implies.
-func (c *queueClock) wallSteppedWhileClosed() bool {
+// wallStepped reports whether the time of day is no longer what the last Tick implies. No leader may have been open to
+// record the step.
+func (c *queueClock) wallStepped() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.earlier == nil || c.earlier.last != c.last {
+	if c.earlier == nil || c.awaits() {
 		return false
 	}
 	off := c.wall().UnixMilli() - c.last.wallAt(c.readLocked(c.source.Now()))

@@ -233,7 +233,7 @@ func (m *Machine) becomeLeader(self raftstore.Leader, term raftstore.Term) {
 	}
 	q.proposer.proposeCleanup(l.unsubscribe...)
 	q.timer.start()
-	if q.clock.wallSteppedWhileClosed() {
+	if q.clock.wallStepped() {
 		q.RecordWallClock()
 	}
 }

@@ -140,7 +140,7 @@ func (m *Machine) Apply(t raftstore.Term, i raftstore.Index, items []raftstore.I
 		own.applied(m.effects, q.state.Next() > next)
 		countDeliveries(&entry, &c, m.effects)
 		if c.Kind == queue.Tick && c.Time == q.state.Time() {
-			q.clock.applied(c.Time, c.Wall, m.missed.has(t, i))
+			q.clock.applied(c.Time, c.Wall, m.missed.has(t, i), m.missed.wasStored(t, i))
 		}
 		m.dispatch(i, c.Verb == queue.Extend)
 		if c.Continues() {

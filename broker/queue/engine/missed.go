@@ -16,7 +16,12 @@ type missedEntries struct {
 
 // has reports whether the entry that is being applied may be old.
 func (e *missedEntries) has(t raftstore.Term, i raftstore.Index) bool {
-	return !e.opened || i <= e.stored && t <= e.storedIn || e.from < i && i <= e.to
+	return e.wasStored(t, i) || (e.from < i && i <= e.to)
+}
+
+// wasStored reports whether the entry that is being applied was in the log when that was opened.
+func (e *missedEntries) wasStored(t raftstore.Term, i raftstore.Index) bool {
+	return !e.opened || (i <= e.stored && t <= e.storedIn)
 }
 
 // open ends the replay, unless it has ended.

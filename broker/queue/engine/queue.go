@@ -43,6 +43,9 @@ type Options struct {
 	// EarliestWallClock returns the lower bound of the time of day, of which WallClock is then the upper bound. compared
 	// says that it rests on the clocks of several nodes. If it is nil, WallClock is used.
 	EarliestWallClock func() (_ time.Time, compared bool)
+	// FixedWallClock is EarliestWallClock as it was at the node's start, plus the monotonic time since. If it is nil,
+	// EarliestWallClock is used.
+	FixedWallClock func() (_ time.Time, compared bool)
 	// AwaitsClocks, unless it is nil, reports that the node has peers whose clocks it can read, and has read none yet. It
 	// must not block. The node calls Queue.ClocksCompared after the first reading.
 	AwaitsClocks func() bool
@@ -116,6 +119,9 @@ func New(o Options) *Queue {
 	if o.EarliestWallClock == nil {
 		o.EarliestWallClock = func() (time.Time, bool) { return o.WallClock(), false }
 	}
+	if o.FixedWallClock == nil {
+		o.FixedWallClock = o.EarliestWallClock
+	}
 	if o.Restoring == nil {
 		o.Restoring = func() bool { return false }
 	}
@@ -125,7 +131,7 @@ func New(o Options) *Queue {
 	q := &Queue{
 		o: o, state: new(queue.State),
 		clock: queueClock{
-			source: o.Clock, wall: o.WallClock, earliest: o.EarliestWallClock, epoch: o.Clock.Now(),
+			source: o.Clock, wall: o.WallClock, earliest: o.EarliestWallClock, fixed: o.FixedWallClock, epoch: o.Clock.Now(),
 		},
 		proposer: proposer{clock: o.Clock, version: o.ClusterVersion, log: o.Log, pending: make(map[uint64]*proposal)},
 		streams:  streamSet{consumers: make(map[uint64]ConsumerStream)},

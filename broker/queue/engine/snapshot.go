@@ -28,7 +28,7 @@ func (m *Machine) Restore(s raftstore.Source) error {
 	}
 	m.q.proposer.noteLogged(state.ClusterVersion())
 	if wall, ticked := state.Wall(); ticked {
-		m.q.clock.applied(state.Time(), wall, true)
+		m.q.clock.applied(state.Time(), wall, true, !m.missed.opened)
 	}
 	m.history = historyKeeper{kept: state.KeepsHistory(), first: state.History().First}
 	m.q.history.set(state.Next(), false)

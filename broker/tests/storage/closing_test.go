@@ -3,6 +3,8 @@ package storage_test
 import (
 	"fmt"
 	"math/rand/v2"
+	"os"
+	"path/filepath"
 	"runtime"
 	"slices"
 	"strings"
@@ -21,6 +23,7 @@ import (
 	"weida/broker/tests/testhook"
 	"weida/broker/wire"
 	"weida/fuzz/testbed/inprocess"
+	"weida/fuzz/testbed/tier"
 	"weida/fuzz/testbed/virtual"
 )
 
@@ -322,18 +325,6 @@ func TestReplicasOfClosedQueuesAreRepaired(t *testing.T) {
 	})
 }
 
-// The previous release neither closes followers nor compares summaries.
-func TestNothingClosesWhileTheVersionIsHeld(t *testing.T) {
-	t.Parallel()
-	virtual.Test(t, func(t *testing.T) {
-		c := idleCluster{rig.NewCluster(t, 3, inprocess.AdminPort, closesSoon, func(c *broker.Config) {
-			c.HoldVersion = control.MinClusterVersion
-		})}
-		c.MakeQueue("q", c.spec())
-		c.wantClosed()
-	})
-}
-
 // The messages come at about the time at which their queues close.
 func TestClosingRacesWithPublishers(t *testing.T) {
 	t.Parallel()
@@ -422,5 +413,29 @@ func TestReturningLeaderGivesPollersNoOldCount(t *testing.T) {
 			}
 			time.Sleep(20 * time.Millisecond)
 		}
+	})
+}
+
+// No summary holds, as after a drain.
+func TestStartOpensNoMoreThanTheMemoryHolds(t *testing.T) {
+	tier.Volume(t)
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		const queues = 1600
+		r := rig.NewCluster(t, 1, inprocess.Seedless, func(c *broker.Config) { c.Memory = 128 << 20 })
+		for i := range queues {
+			r.ApplyQueue(fmt.Sprint("q", i), control.QueueSpec{Replicas: 1})
+		}
+		time.Sleep(5 * time.Second)
+		r.Stop(0)
+		r.Check(os.Remove(filepath.Join(r.Configs[0].Dir, dormant.FileName)))
+		r.Start(0)
+		m := rig.PartsOf(r.Nodes[0]).Cluster
+		r.Until("all replicas have been open", func() bool {
+			if open := m.Queues.Len(); open > queues-100 {
+				t.Fatalf("%d replicas are open", open)
+			}
+			return m.Unopened() == 0
+		})
 	})
 }

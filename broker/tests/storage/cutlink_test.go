@@ -16,6 +16,7 @@ import (
 	"weida/broker/wire"
 	"weida/fuzz/testbed/inprocess"
 	"weida/fuzz/testbed/relay"
+	"weida/fuzz/testbed/tier"
 	"weida/fuzz/testbed/virtual"
 )
 
@@ -33,7 +34,7 @@ func ledBy(node string) control.QueueSpec {
 }
 
 func newCutCluster(t *testing.T, nodes int) cutCluster {
-	network := inprocess.Relay(inprocess.New(t, nodes, inprocess.AdminPort, closesSoon))
+	network := inprocess.Relay(inprocess.New(t, nodes, inprocess.AdminPort, inprocess.AdminRole, closesSoon))
 	network.StartAll()
 	c := cutCluster{idleCluster{&rig.Cluster{Cluster: network.Cluster}}, network}
 	c.AwaitNewestVersion()
@@ -105,7 +106,9 @@ func (c cutCluster) useThrough(node int, round string) {
 		pass("dormant-"+own, "dormant-"+own, client.Message{Bytes: body})
 		pass("dying-"+own, "dead-of-"+own, client.Message{Bytes: body, TTL: time.Millisecond})
 	}
-	c.Store(conn, "later", client.Message{Bytes: body, Headers: wire.Headers{{Key: "x-delay", Value: "100"}}})
+	delayed := client.Message{Bytes: body, Headers: wire.Headers{{Key: "x-delay", Value: "100"}}}
+	_, err = conn.PublishToExchange(c.Ctx, "later", delayed)
+	c.Check(err)
 	if got := c.Consume(conn, "due", 1); got[0] != string(body) {
 		c.T.Fatalf("the due message is %q", got)
 	}
@@ -130,6 +133,9 @@ func TestEverythingWorksWhileOneLinkIsCut(t *testing.T) {
 		"one direction": {3, func(from, to int) bool { return from == 0 && to == 1 }},
 	} {
 		virtual.Run(t, name, func(t *testing.T) {
+			if name != "three nodes" {
+				tier.Volume(t)
+			}
 			c := newCutCluster(t, fault.nodes)
 			time.Sleep(15 * time.Second)
 			c.network.Network.Set(relay.Faults{Cut: fault.cut})
@@ -145,9 +151,19 @@ func TestEverythingWorksWhileOneLinkIsCut(t *testing.T) {
 			if after := c.terms(); !maps.Equal(before, after) {
 				t.Errorf("the terms were %v, and are %v", before, after)
 			}
-			namesCut := func(n status.Notice) bool { return n.Reason == "LinkCut" && n.Object == "node/n1" }
+			namesCut := func(n status.Notice) bool { return n.Reason == status.ReasonLinkCut && n.Object == "node/n1" }
 			if s := c.StatusOf(2); s.Healthy || !slices.ContainsFunc(s.Notices, namesCut) {
 				t.Errorf("the status has the notices %+v", s.Notices)
+			}
+
+			var refused bool
+			for node := range c.Nodes {
+				v, err := c.Admin(0).Check(c.Ctx, status.CheckCanStop, fmt.Sprint("n", node+1))
+				c.Check(err)
+				refused = refused || (node >= 2 && !v.OK)
+			}
+			if !refused {
+				t.Error("the node that passes the link on may stop")
 			}
 
 			c.network.Network.Set(relay.Faults{})

@@ -3,6 +3,7 @@ package storage_test
 import (
 	"errors"
 	"fmt"
+	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
@@ -16,13 +17,15 @@ import (
 	"weida/broker/control"
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
+	"weida/fuzz/testbed/inprocess"
 	"weida/fuzz/testbed/tier"
 	"weida/fuzz/testbed/virtual"
 )
 
 // divergeN1 leaves n1 as the only replica of "q" that has the last 40 of 45 confirmed messages: n2's replica is
 // restored from a copy, and elects a leader with n3, which was down. It returns the directory of n1's replica.
-func divergeN1(r *rig.Cluster) string {
+// With withControl, the same happens to the control log.
+func divergeN1(r *rig.Cluster, withControl bool) string {
 	r.T.Helper()
 	r.LedBy("q", 0)
 	r.Placed("q", rig.AllMade)
@@ -34,18 +37,28 @@ func divergeN1(r *rig.Cluster) string {
 	}
 	publish("before", 5, 3)
 	group := filepath.Join("groups", fmt.Sprint(r.Nodes[0].Registry().Queues[0].Metadata.UID))
-	restored := filepath.Join(r.Configs[1].Dir, group)
+	groups := []string{group}
+	if withControl {
+		groups = append(groups, filepath.Join("groups", "1"))
+	}
 	r.Stop(1)
-	backup := filepath.Join(r.Dir, "backup")
-	r.Check(os.CopyFS(backup, os.DirFS(restored)))
+	for _, g := range groups {
+		r.Check(os.CopyFS(filepath.Join(r.Dir, "backup", g), os.DirFS(filepath.Join(r.Configs[1].Dir, g))))
+	}
 	r.Start(1)
 	// An election now would begin a term that the backup lacks, and that n2 and n3 would begin again.
 	r.AwaitStatus(0, "n2 follows again", func(s status.ClusterStatus) bool { return s.Healthy })
 	r.Stop(2)
 	publish("lost", 40, 2)
+	for i := 0; withControl && i < 5; i++ {
+		r.MakeExchange(fmt.Sprint("lost", i), control.ExchangeFanout)
+	}
 	r.Stop(1) // first, so that n1 hands its leadership to nobody
 	r.Stop(0)
-	r.Check(errors.Join(os.RemoveAll(restored), os.Rename(backup, restored)))
+	for _, g := range groups {
+		restored := filepath.Join(r.Configs[1].Dir, g)
+		r.Check(errors.Join(os.RemoveAll(restored), os.Rename(filepath.Join(r.Dir, "backup", g), restored)))
+	}
 	r.Start(1, 2)
 	publish("after", 3, 2)
 	r.Start(0)
@@ -62,7 +75,7 @@ func TestDivergedReplicaIsReportedAndKept(t *testing.T) {
 			rig.ShortTimeouts(c)
 			c.Consensus.Election, c.Consensus.Heartbeat = 600*time.Millisecond, 100*time.Millisecond
 		})
-		dir := divergeN1(r)
+		dir := divergeN1(r, false)
 		says := func(text string) bool {
 			return strings.Contains(text, "on n1 has diverged") && strings.Contains(text, dir) &&
 				strings.Contains(text, "at least 40 confirmed messages (offsets 5 to 44)")
@@ -90,6 +103,9 @@ func TestDivergedReplicaIsReportedAndKept(t *testing.T) {
 			t.Errorf("the diverged replica was opened again, and a snapshot could overwrite it: %+v", groups)
 		}
 		r.Stop(0)
+		if text := fmt.Sprint(r.StatusOf(1).Notices); !says(text) {
+			t.Errorf("while the node is stopped, the notices are %s", text)
+		}
 		r.Check(os.Rename(dir, filepath.Join(r.Dir, "kept")))
 		r.Start(0)
 		r.AwaitStatus(1, "a new replica", func(s status.ClusterStatus) bool {
@@ -110,7 +126,7 @@ func TestDivergedReplicaIsSetAside(t *testing.T) {
 			rig.ShortTimeouts(c)
 			c.Consensus.Election, c.Consensus.Heartbeat = 600*time.Millisecond, 100*time.Millisecond
 		})
-		dir := divergeN1(r)
+		dir := divergeN1(r, false)
 		r.Until("the replica halts", func() bool {
 			return slices.ContainsFunc(r.Nodes[0].Local().Diverged, func(d status.Divergence) bool { return d.Dir == dir })
 		})
@@ -122,6 +138,42 @@ func TestDivergedReplicaIsSetAside(t *testing.T) {
 		r.Stop(0)
 		if kept, err := filepath.Glob(dir + "?*/*"); err != nil || len(kept) == 0 {
 			t.Errorf("nothing is left of %s: %v", dir, err)
+		}
+	})
+}
+
+// The node exits because its control log has diverged too. Its peers report the loss, also after their restart.
+func TestNodeWithTheLastCopyTellsItsPeersWhyItExits(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r := rig.NewCluster(t, 3, inprocess.AdminPort)
+		r.AwaitNewestVersion()
+		dir := divergeN1(r, true)
+		r.Until("n1 leaves", func() bool { return r.Nodes[0].DisplacedBy() != nil })
+		r.Stop(0)
+		replace := func(query string) (int, string) {
+			key := r.Identity("new").Fingerprint()
+			return r.Request(1, "POST", "/v1/nodes/n1/replace"+query, fmt.Sprintf(`{"spec":{"fingerprint":"%v"}}`, key))
+		}
+		for range 2 {
+			time.Sleep(10 * time.Second)
+			text := fmt.Sprintf("%+v", r.StatusOf(1))
+			if !strings.Contains(text, "at least 40 confirmed messages (offsets 5 to 44)") || !strings.Contains(text, dir) ||
+				!strings.Contains(text, "it has exited") || strings.Contains(text, "node replace") {
+				t.Errorf("the status is %s", text)
+			}
+			if code, answer := replace(""); code != http.StatusConflict || !strings.Contains(answer, "--force") {
+				t.Fatalf("the replacement gives %d %s", code, answer)
+			}
+			r.Stop(1, 2)
+			r.Start(1, 2)
+		}
+		time.Sleep(10 * time.Second)
+		if code, answer := replace("?force=1"); code != http.StatusOK {
+			t.Fatalf("with consent, the replacement gives %d %s", code, answer)
+		}
+		if text := fmt.Sprintf("%+v", r.StatusOf(1).Notices); strings.Contains(text, "it has exited") {
+			t.Errorf("after the replacement, the notices are %s", text)
 		}
 	})
 }

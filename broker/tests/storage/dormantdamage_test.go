@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"weida/broker/api/status"
 	"weida/broker/client"
 	"weida/broker/cluster/dormant"
 	"weida/broker/tests/internal/rig"
@@ -32,72 +31,25 @@ func (c idleCluster) emptyQ() {
 	c.Check(err)
 }
 
-// A closed log does not open around a damaged header. Without another replica, the node reports that by itself.
-func TestDamagedHeaderOfTheOnlyDormantReplicaIsReported(t *testing.T) {
+func TestReplicasThatWereDamagedWhileStoppedRepairEachOther(t *testing.T) {
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
-		c := newIdleCluster(t, 1)
-		c.emptyQ()
-		c.coldStart()
-		c.wantDormant("q")
-		c.Check(flipLog(t, c.GroupDir(0, "q")))
-		c.AwaitStatus(0, "the notice", func(s status.ClusterStatus) bool {
-			return !s.Healthy && len(s.Notices) > 0 && s.Notices[0].Object == "queue/q" && s.Notices[0].Reason == "Corrupt"
-		})
-		if _, err := c.Client().Publish(c.Ctx, "q", nil); err == nil {
-			t.Error("the damaged log has taken a message")
+		c, want := newIdleCluster(t, 3), []string{"the first of q"}
+		for i := range 4 {
+			want = append(want, fmt.Sprint("message number ", i))
+			c.store("q", client.Message{Bytes: []byte(want[i+1])})
+		}
+		c.stopAll()
+		c.Flip(0, want[1])
+		c.Flip(1, want[3])
+		c.startAll()
+		time.Sleep(2 * time.Minute)
+		c.awaitHealthy()
+		c.Stop(2) // the others no longer need it
+		if got := c.Consume(c.Client(0), "q", len(want)); !slices.Equal(got, want) {
+			t.Errorf("the queue has %q", got)
 		}
 	})
-}
-
-func TestEmptyDormantQueueServesAfterDamageToASettledMessage(t *testing.T) {
-	t.Parallel()
-	virtual.Test(t, func(t *testing.T) {
-		c := newIdleCluster(t, 1)
-		c.emptyQ()
-		c.coldStart()
-		c.wantDormant("q")
-		c.Flip(0, "the first of q")
-		time.Sleep(2 * time.Minute) // the scrub has opened the log
-		c.wantDormant()
-		for _, body := range []string{"before the restart", "after the restart"} {
-			c.store("q", client.Message{Bytes: []byte(body)})
-			if got := c.Consume(c.Client(), "q", 1); got[0] != body {
-				t.Errorf("the queue has %q", got)
-			}
-			c.coldStart()
-		}
-	})
-}
-
-func TestReplicasWithDifferentDamagedBodiesRepairEachOther(t *testing.T) {
-	t.Parallel()
-	for _, when := range []string{"while dormant", "while stopped"} {
-		virtual.Run(t, when, func(t *testing.T) {
-			c, want := newIdleCluster(t, 3), []string{"the first of q"}
-			for i := range 4 {
-				want = append(want, fmt.Sprint("message number ", i))
-				c.store("q", client.Message{Bytes: []byte(want[i+1])})
-			}
-			if when == "while dormant" {
-				c.coldStart()
-				c.wantDormant("other", "q")
-			} else {
-				c.stopAll()
-			}
-			c.Flip(0, want[1])
-			c.Flip(1, want[3])
-			if when == "while stopped" {
-				c.startAll()
-			}
-			time.Sleep(2 * time.Minute)
-			c.awaitHealthy()
-			c.Stop(2) // the others no longer need it
-			if got := c.Consume(c.Client(0), "q", len(want)); !slices.Equal(got, want) {
-				t.Errorf("the queue has %q", got)
-			}
-		})
-	}
 }
 
 func TestDormantReplicaFromAnOlderDiskCatchesUp(t *testing.T) {
@@ -136,7 +88,7 @@ func TestDormantLeaderBehindACutLinkReportsNoOldCount(t *testing.T) {
 }
 
 func publishBehindACut(t *testing.T, cut func(from, to int) bool, follower int) {
-	r := inprocess.Relay(inprocess.New(t, 3, inprocess.AdminPort, leavesIdleClosed))
+	r := inprocess.Relay(inprocess.New(t, 3, inprocess.AdminPort, leavesIdleClosed, rig.NoTunnels))
 	r.StartAll()
 	c := withIdleQueues(&rig.Cluster{Cluster: r.Cluster})
 	c.coldStart()

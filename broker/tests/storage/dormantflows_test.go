@@ -36,7 +36,7 @@ func TestDormantQueueIsReportedByOneNode(t *testing.T) {
 		"one node": relay.Isolate(0, true),
 	} {
 		virtual.Run(t, name, func(t *testing.T) {
-			r := inprocess.Relay(inprocess.New(t, 3, inprocess.AdminPort, closesSoon))
+			r := inprocess.Relay(inprocess.New(t, 3, inprocess.AdminPort, closesSoon, rig.NoTunnels))
 			r.StartAll()
 			c := withIdleQueues(&rig.Cluster{Cluster: r.Cluster})
 			c.wantClosed("other", "q")

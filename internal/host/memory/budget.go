@@ -7,10 +7,11 @@ const (
 	Min = 128 << 20
 )
 
-// The parts of a budget, as its divisors. What they leave is for Raft, the queues' indexes, the connections themselves
+// The parts of a budget, as its divisors. What they leave is for the queues' indexes, the connections themselves
 // and the garbage that is not collected yet.
 const (
 	PoolDivisor           = 6   // each of the two pools
+	OpenReplicasDivisor   = 4   // the open replicas, beyond which idle ones close at once
 	StreamWindowsDivisor  = 8   // the windows of QUIC streams beyond their minimum
 	KeptBodiesDivisor     = 16  // the forwarded bodies that a node keeps for its own replicas
 	KeptCopiesDivisor     = 32  // the confirmed copies for exclusive queues whose nodes are down

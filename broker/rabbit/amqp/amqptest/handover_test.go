@@ -2,6 +2,7 @@ package amqptest
 
 import (
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -128,6 +129,12 @@ func TestOwnerlessQueueWaitsForRoomInItsSuccessor(t *testing.T) {
 			r.Check(r.p.QueueBind("small", "1", "spread", false, nil))
 			r.killNode()
 			time.Sleep(time.Minute)
+			backlog, err := r.Admin(0).Backlog(r.Ctx, "stuck")
+			r.Check(err)
+			if why := strings.Join(backlog.Reasons, "\n"); !strings.Contains(why, "hashing exchange; that waits: ") ||
+				!strings.Contains(why, `"small"`) || strings.Contains(why, "dead-letter") {
+				t.Errorf("the reasons are %s", why)
+			}
 			jobs := r.subscribe(r.p.Channel, "small")
 			for n := range jobKeys {
 				r.Check(r.expect(jobs, true, n).Ack(false))

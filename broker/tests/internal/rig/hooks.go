@@ -42,6 +42,9 @@ func FoundedAt(version uint32, commands ...control.Command) func(*broker.Config)
 // StallHTTPAfter sets how long the body of an HTTP message request may pause.
 func StallHTTPAfter(c *broker.Config, d time.Duration) { testhook.Of(c).HTTPStall = d }
 
+// NoTunnels keeps a cut link down, as if no third node reached both ends.
+func NoTunnels(c *broker.Config) { testhook.Of(c).NoTunnels = true }
+
 // UseWallClock gives a node another wall clock than the system's.
 func UseWallClock(c *broker.Config, now func() time.Time) { testhook.Of(c).WallClock = now }
 
