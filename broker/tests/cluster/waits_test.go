@@ -115,7 +115,7 @@ func TestMoveOverACutLinkIsReported(t *testing.T) {
 	tier.Volume(t)
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
-		network := inprocess.Relay(inprocess.New(t, 3, inprocess.AdminPort))
+		network := inprocess.Relay(inprocess.New(t, 3, inprocess.AdminPort, rig.NoTunnels))
 		r := &rig.Cluster{Cluster: network.Cluster}
 		r.StartAll()
 		r.AwaitNewestVersion()

@@ -9,6 +9,7 @@ import (
 
 	"weida/broker"
 	"weida/broker/control"
+	"weida/broker/tests/testhook"
 	"weida/fuzz/testbed/relay"
 	"weida/fuzz/testbed/virtual"
 )
@@ -98,6 +99,32 @@ func TestCopyForAnExclusiveQueueThatIsNewerThanACutIsKept(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		r.wantException(receive(r, closed), amqp091.ConnectionForced, "may have missed messages")
 	})
+}
+
+// The copies that the first node has kept pass through the second, and before those of the subscriber's own node.
+func TestSubscriberBehindATunnelMissesNothing(t *testing.T) {
+	t.Parallel()
+	for leader := range 3 {
+		virtual.Test(t, func(t *testing.T) {
+			a := startAbsence(t, func(c *broker.Config) { testhook.Of(c).NoTunnels = false })
+			a.leadControl(leader)
+			own := a.publisher(a.connect(2))
+			a.cut(firstAndThird, 25*time.Second, func() {
+				a.publish(1, 2)
+				time.Sleep(5 * time.Millisecond) // longer than a reply through the tunnel, as a new connection would take
+				for n := 2; n < 20; n++ {
+					own.store("events", "", numbered(n))
+				}
+				a.wantEvents(1, 20)
+				a.publish(20, 30)
+				a.wantEvents(20, 30)
+			})
+			time.Sleep(10 * time.Second) // the direct link replaces the tunnel
+			a.publish(30, 40)
+			a.wantEvents(30, 40)
+			a.wantOpen(a.channel2)
+		})
+	}
 }
 
 // The publisher's node keeps 4 MiB, and the copies of a large message share its body.

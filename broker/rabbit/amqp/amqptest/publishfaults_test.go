@@ -9,6 +9,7 @@ import (
 	"weida/broker"
 	"weida/broker/control"
 	"weida/broker/rabbit/amqp"
+	"weida/broker/tests/testhook"
 	"weida/fuzz/testbed/inprocess"
 	"weida/fuzz/testbed/virtual"
 )
@@ -45,6 +46,7 @@ func startRelayed(t *testing.T, options ...inprocess.Option) (rig, *inprocess.Re
 	t.Helper()
 	listen := func(c *broker.Config) {
 		c.AMQP = broker.AMQPListener{Listen: "127.0.0.1:0", Declare: "admin", Guest: true}
+		testhook.Of(c).NoTunnels = true // a cut lasts as long as the test says
 	}
 	network := inprocess.Relay(inprocess.New(t, 3, append([]inprocess.Option{inprocess.AdminPort, listen}, options...)...))
 	network.StartAll()
