@@ -50,6 +50,7 @@ func (m *Manager) OpenQueues() {
 		})
 	}
 	workers.Wait()
+	m.closed.askForRest(m.startOrder)
 	m.startOrder = nil
 	m.closed.awaited.Wait()
 	m.endOpening()
@@ -169,13 +170,24 @@ func (s *closedReplicas) startDormant(summary *dormant.Summary, untilDue time.Du
 	}
 }
 
-// startLater leaves a replica of the start to the background.
+// startLater leaves a replica of the start to askForRest.
 func (s *closedReplicas) startLater(uid uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if c := s.byUID[uid]; c != nil && c.fromStart {
 		s.endWaitLocked(c)
-		s.askLocked(uid, inBackground)
+	}
+}
+
+// askForRest has the replicas opened that startLater has left. They join their line together, because a line that runs
+// empty forgets how many it has opened.
+func (s *closedReplicas) askForRest(uids []uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, uid := range uids {
+		if c := s.byUID[uid]; c != nil && c.fromStart {
+			s.askLocked(uid, inBackground)
+		}
 	}
 }
 

@@ -432,7 +432,7 @@ func TestStartOpensNoMoreThanTheMemoryHolds(t *testing.T) {
 		r.Start(0)
 		m := rig.PartsOf(r.Nodes[0]).Cluster
 		r.Until("all replicas have been open", func() bool {
-			if open := m.Queues.Len(); open > queues-100 {
+			if open := m.Queues.Len(); open > queues-100 { // 819, a third more, and one for each worker
 				t.Fatalf("%d replicas are open", open)
 			}
 			return m.Unopened() == 0
