@@ -70,7 +70,7 @@ func (c queueChange) order() {
 			"them"+remedy)
 	}
 	if was.GroupConcurrency != 0 && now.GroupConcurrency == 0 {
-		c.harm(status.HarmOrder, "without groupConcurrency, consumers get the messages of one group at once, and in any order")
+		c.harm(status.HarmOrder, "without groupConcurrency, several consumers get the messages of one group at once")
 	}
 	if was.SingleActiveConsumer && !now.SingleActiveConsumer {
 		c.harm(status.HarmOrder, "without singleActiveConsumer, several consumers get its messages at once")

@@ -108,6 +108,7 @@ type Mover struct {
 	waits     blockedPrefix
 	due       dueRouting
 	late      lateExchange
+	wide      wideRoutes
 }
 
 // New returns a Mover for the current leader term of a queue. The caller closes it.
@@ -164,6 +165,7 @@ func (m *Mover) Step(ctx context.Context) (wait time.Duration, idle bool) {
 		*m.unfit = unfitSet{}
 		clear(m.pasts.byOffset)
 		m.waits = blockedPrefix{}
+		m.wide = wideRoutes{}
 		m.recovered()
 		return 0, true
 	}

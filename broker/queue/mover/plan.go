@@ -77,10 +77,15 @@ func (p *deadLetterPlanner) rateCopies(targets []uint64) {
 	p.m.port.Registry(func(s *control.State) {
 		source := p.m.strength(s)
 		for _, uid := range targets {
-			if q, found := s.QueueOf(uid); found && source.rate(&q).sufficient {
+			if _, rated := p.m.wide.sufficient[uid]; !rated {
+				if q, found := s.QueueOf(uid); found {
+					p.m.wide.sufficient[uid] = source.rate(&q).sufficient
+				} else if s.Version() >= uid { // a uid is the index of the entry that created the queue
+					p.plan.deleted = uid
+				}
+			}
+			if p.m.wide.sufficient[uid] {
 				p.sufficient = append(p.sufficient, uid)
-			} else if !found && s.Version() >= uid { // a uid is the index of the entry that created the queue
-				p.plan.deleted = uid
 			}
 		}
 	})

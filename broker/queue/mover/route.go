@@ -70,7 +70,10 @@ type deadLetterTarget struct {
 func (m *Mover) newRouter() *deadLetterRouter {
 	spec := m.q.Spec()
 	r := &deadLetterRouter{m: m, view: m.q.View(), policy: spec.Delivery, routes: make(map[routedBy]*deadLetterRoute)}
-	m.port.Registry(func(s *control.State) { r.routesVersion = control.RoutesOf(s).Version() })
+	m.port.Registry(func(s *control.State) {
+		r.routesVersion = control.RoutesOf(s).Version()
+		m.wide.renew(wideBasis{s.Version(), spec.Delivery, spec.Replicas, spec.Durability, m.rules})
+	})
 	if spec.Delays {
 		r.stamp.Due = true
 		return r
@@ -178,7 +181,7 @@ func (r *deadLetterRouter) routeKey(key string) *deadLetterRoute {
 
 // routeKeys returns the route of all messages with some keys.
 func (r *deadLetterRouter) routeKeys(keys routedBy) *deadLetterRoute {
-	route := r.routes[keys]
+	route := cmp.Or(r.routes[keys], r.m.wide.byKeys[keys])
 	if route != nil {
 		return route
 	}
@@ -195,6 +198,7 @@ func (r *deadLetterRouter) routeKeys(keys routedBy) *deadLetterRoute {
 	if byHeaders {
 		route = &deadLetterRoute{byHeaders: true}
 	}
+	route = r.m.wide.keep(keys, route)
 	r.routes[keys] = route
 	return route
 }

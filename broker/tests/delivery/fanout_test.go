@@ -12,6 +12,7 @@ import (
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/tests/internal/rig"
+	"weida/broker/wire"
 	"weida/fuzz/testbed/inprocess"
 	"weida/fuzz/testbed/tier"
 	"weida/fuzz/testbed/virtual"
@@ -76,18 +77,24 @@ func TestFanoutReachesTenThousandSubscribers(t *testing.T) {
 	virtual.Test(t, func(t *testing.T) { startFleet(t, 10_000).publishTwice() })
 }
 
-func TestDeadLetterReachesAWideFanout(t *testing.T) {
+func TestDeadLetterAndDueMessageReachAWideFanout(t *testing.T) {
 	tier.Volume(t)
 	virtual.Test(t, func(t *testing.T) {
 		f := startFleet(t, 1100)
+		later := &control.ExchangeSpec{Type: control.ExchangeFanout, Delayed: true}
+		f.Change(control.Mutation{Verb: control.Create, Kind: control.KindExchange, Name: "later", Exchange: later})
+		f.Bind("later", control.Binding{Exchange: "all"})
 		f.MakeQueue("source", control.QueueSpec{
 			Delivery: control.DeliveryPolicy{TTL: control.Duration(time.Second), DeadLetterExchange: "all"},
 		})
 		_, err := f.Client().PublishMessage(f.Ctx, "source", client.Message{})
 		f.Check(err)
+		delayed := client.Message{Headers: wire.Headers{{Key: "x-delay", Value: "1000"}}}
+		_, err = f.Client().PublishToExchange(f.Ctx, "later", delayed)
+		f.Check(err)
 		time.Sleep(20 * time.Second)
-		if n, left := f.having(1), f.Live("source").Present(); n != f.size || left != 0 {
-			t.Errorf("%d of %d subscribers have the dead letter, and its queue has %d", n, f.size, left)
+		if n, left := f.having(2), f.Live("source").Present(); n != f.size || left != 0 {
+			t.Errorf("%d of %d subscribers have both messages, and the source has %d", n, f.size, left)
 		}
 	})
 }
