@@ -6,8 +6,9 @@ import (
 	"sync"
 )
 
-// journalMax is how many changes a Set remembers at least.
-const journalMax = 8192
+// A Set remembers at least as many changes as it has replicas, within these bounds. Each change keeps a summary in
+// memory, and a longer list would cost a reader more than the whole set.
+const journalMin, journalMax = 128, 8192
 
 // Set has the summaries of a node's dormant replicas. The zero value is empty. Any goroutine may call it.
 type Set struct {
@@ -94,8 +95,8 @@ func (t *Set) Remove(uid uint64) bool {
 }
 
 func (t *Set) recordLocked(c Change) {
-	if len(t.journal) == 2*journalMax {
-		t.journal = slices.Delete(t.journal, 0, journalMax)
+	if kept := min(max(len(t.byUID), journalMin), journalMax); len(t.journal) >= 2*kept {
+		t.journal = slices.Delete(t.journal, 0, len(t.journal)-kept)
 	}
 	t.journal = append(t.journal, c)
 	t.end++

@@ -13,7 +13,7 @@ func TestChangesRebuildTheSet(t *testing.T) {
 	var set Set
 	var cursor Cursor
 	rng, want, got, resets := rand.New(rand.NewPCG(1, 2)), map[uint64]*Summary{}, map[uint64]*Summary{}, 0
-	for _, changes := range []int{0, 1, 100, journalMax, journalMax, 3 * journalMax, 5} {
+	for _, changes := range []int{0, 1, 100, journalMin, journalMin, 3 * journalMax, 5} {
 		for range changes {
 			if uid := rng.Uint64N(500); set.Remove(uid) {
 				delete(want, uid)

@@ -47,6 +47,7 @@ type quota struct {
 	creating int
 	// queues maps a uid to the connection that the queue is exclusive to, or to 0. Some may have been deleted.
 	queues map[uint64]uint64
+	left   int // the size of queues after the last forgetDeleted
 }
 
 // reserve counts a queue that a client is about to create, and returns how long that has to wait. The caller must call
@@ -62,7 +63,7 @@ func (t *temporaryQueues) reserve(client endpoint.Fingerprint, read func(func(*c
 		}
 		t.byClient[client] = q
 	}
-	if q.creating+len(q.queues) >= t.most {
+	if q.creating+len(q.queues) >= t.most || len(q.queues) > 2*q.left {
 		read(q.forgetDeleted)
 	}
 	if q.creating+len(q.queues) >= t.most {
@@ -84,6 +85,7 @@ func (q *quota) forgetDeleted(state *control.State) {
 		queue, exists := state.QueueOf(uid)
 		return uid <= state.Version() && (!exists || IsDeleting(&queue))
 	})
+	q.left = len(q.queues)
 }
 
 // finish ends a reservation. uid is 0 if no queue was created, and connection is 0 unless the queue is exclusive.

@@ -1,6 +1,7 @@
 package virtual
 
 import (
+	"maps"
 	"net"
 	"net/netip"
 	"time"
@@ -60,7 +61,9 @@ func (s *udpSocket) WriteTo(data []byte, addr net.Addr) (int, error) {
 	to = netip.AddrPortFrom(to.Addr().Unmap(), to.Port())
 	s.network.mu.Lock()
 	open, receiver := s.network.udp[s.addr] == s, s.network.udp[to]
-	s.network.datagrams[route{s.addr, to}]++
+	if receiver != nil {
+		s.network.datagrams[route{s.addr, to}]++
+	}
 	s.network.mu.Unlock()
 	switch limit := int(s.network.datagramMax.Load()); {
 	case !open:
@@ -85,6 +88,9 @@ func (s *udpSocket) receive(from netip.AddrPort, data []byte) {
 
 func (s *udpSocket) Close() error {
 	unbind(s.network, s.network.udp, s.addr, s)
+	s.network.mu.Lock()
+	maps.DeleteFunc(s.network.datagrams, func(r route, _ int) bool { return r.from == s.addr || r.to == s.addr })
+	s.network.mu.Unlock()
 	s.in.update(func() { s.in.readerClosed = true })
 	return nil
 }

@@ -4,6 +4,7 @@ package differential
 
 import (
 	"cmp"
+	"flag"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -38,6 +39,8 @@ const (
 // message die into the exchange that it came from, and let one die twice in a queue that it reached in two ways.
 var rareSeeds = []int{970214510, 970215556, 970216215, 970216244, 970216574, 970216693, 970216805, 623618076, 18601673}
 
+var against = flag.String("against", "", "run the sequences on this `binary` of weida in place of RabbitMQ")
+
 // comparison runs sequences on both brokers.
 type comparison struct {
 	rabbit, weida string // addresses
@@ -48,7 +51,13 @@ type comparison struct {
 
 func TestSameAsRabbitMQ(t *testing.T) {
 	tier.System(t)
-	c := &comparison{rabbit: startRabbitMQ(t), weida: startWeida(t, 1)[0]}
+	c := &comparison{weida: startWeida(t, 1)[0]}
+	if *against != "" {
+		c.rabbit = startBinary(t, *against, 1)[0]
+		c.checkSequences(t)
+		return
+	}
+	c.rabbit = startRabbitMQ(t)
 	c.checkRefusals(t)
 	t.Run("streams", c.checkStreams)
 	t.Run("hashing", c.checkHashing)
@@ -193,8 +202,12 @@ func onBoth(sessions [2]*session, f func(*session) string) (difference string) {
 }
 
 // startWeida returns the addresses of the nodes.
-func startWeida(t *testing.T, nodes int) (addrs []string) {
-	o := testbed.Options{Bin: must(testbed.Build(t.TempDir())), Nodes: nodes, Standalone: nodes == 1, AMQP: true}
+func startWeida(t *testing.T, nodes int) []string {
+	return startBinary(t, must(testbed.Build(t.TempDir())), nodes)
+}
+
+func startBinary(t *testing.T, bin string, nodes int) (addrs []string) {
+	o := testbed.Options{Bin: bin, Nodes: nodes, Standalone: nodes == 1, AMQP: true}
 	o.Configure = func(x *testbed.Node, file testbed.NodeFile) {
 		file["amqp"] = testbed.NodeFile{"listen": x.AMQP, "declare": "admin", "guest": true}
 	}
