@@ -151,6 +151,14 @@ const (
 	TTLByPublish = 13
 	// ConditionalEnds lets a queue's log decide whether it is empty or unused for a deletion.
 	ConditionalEnds = 13
+	// Tunnels lets two nodes that cannot reach each other connect through a third.
+	Tunnels = 13
+	// ExitNotices lets a node tell its peers why it exits.
+	ExitNotices = 13
+	// PlacementKeys lets a policy have the keys member-placement-tag and consumer-disconnected-timeout.
+	PlacementKeys = 13
+	// CountedQueues lets a node tell how many queues each point of its charts covers.
+	CountedQueues = 13
 )
 
 // Revocations lets the registry record the secrets that were revoked.
