@@ -122,9 +122,9 @@ func (b *rabbitMQ) prepare(ctx context.Context, count int, bound int64) (_ load.
 	if err := b.driver.Declare(arguments, ctx.Err); err != nil {
 		return nil, 0, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, usageTimeout)
-	defer cancel()
-	b.members = amqpload.Members(ctx, b.urls[0], queues[0].Name)
+	if b.members == 0 {
+		b.members = amqpload.Members(ctx, b.urls[0], queues[0].Name)
+	}
 	return b.driver, bound / 2, nil
 }
 
