@@ -92,6 +92,7 @@ func (c *console) checkEditQueue() {
 		"Total size: now 1152921504606846977")
 	c.checkSpec(orders, spec)
 	c.inspect("edit-conflict")
+	c.submit("Not done yet.", "Without singleActiveConsumer")
 	c.submit("Saved " + orders)
 	spec.Delivery.MaxAttempts, spec.Delivery.Backoff.Max = 5, control.Duration(time.Minute)
 	spec.Limits.Messages, spec.Delivery.SingleActiveConsumer = 0, false

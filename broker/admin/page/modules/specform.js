@@ -174,9 +174,9 @@ export function openEditor({ target, form, content, risks = () => [], finish = (
     submit: "Save",
     async action(dialog) {
       const spec = finish(form.edited());
-      const harms = await target.harmsOf(spec);
-      dialog.require([...harms, ...risks(target.resource.spec, spec).filter((risk) => risk !== false)]);
       try {
+        const harms = await target.harmsOf(spec);
+        dialog.require([...harms, ...risks(target.resource.spec, spec).filter((risk) => risk !== false)]);
         const { changed, warnings = [] } = await target.apply(spec, harms.length > 0 ? { yes: 1 } : dialog.consent);
         warnings.push(...await remarks?.(spec) ?? []);
         return [changed ? `Saved ${name}.` : `${name} is unchanged.`, warnings.map((text) => el("small", text))];

@@ -54,9 +54,14 @@ export class Target {
     return request("DELETE", this.#path, { query: { dryRun: 1 } }).then(({ warnings = [] }) => warnings, () => []);
   }
 
-  /** @param {Spec} spec */
-  harmsOf(spec) {
-    return harmsOf(this.#path, spec);
+  /**
+   * harmsOf throws SpecChanged if the harms may only be those of undoing somebody else's change.
+   * @param {Spec} spec
+   */
+  async harmsOf(spec) {
+    const harms = await harmsOf(this.#path, spec);
+    if (harms.length > 0) this.#adopt(await request("GET", this.#path));
+    return harms;
   }
 
   /** @param {import("./api.js").Query} [query] */
@@ -74,22 +79,29 @@ export class Target {
    */
   async #send(method, query, body) {
     for (let attempt = 1; ; attempt++) {
-      const { kind, metadata, spec } = this.resource;
       try {
-        const expectedVersion = metadata.resourceVersion;
+        const expectedVersion = this.resource.metadata.resourceVersion;
         return await request(method, this.#path, { query: { ...query, expectedVersion }, body });
       } catch (error) {
         if (!(error instanceof Refusal) || error.body.code !== conflictCode || attempt === attemptsMax) throw error;
-        const now = /** @type {Resource<Spec> | null} */ (error.body.now), noun = kind.toLowerCase();
-        if (now?.metadata.uid !== metadata.uid) {
-          throw new Error(`Nothing was changed, because this ${noun} was deleted meanwhile.` +
-            (now ? " Another one has its name now." : ""), { cause: error });
-        }
-        this.resource = now;
-        if (stringify(now.spec) !== stringify(spec)) {
-          throw new SpecChanged(`Nothing was changed, because somebody else has changed this ${noun} meanwhile.`);
-        }
+        this.#adopt(/** @type {Resource<Spec> | null} */ (error.body.now));
       }
+    }
+  }
+
+  /**
+   * #adopt takes the current resource, and throws unless it has the spec that the user has seen.
+   * @param {Resource<Spec> | null} now
+   */
+  #adopt(now) {
+    const { kind, metadata, spec } = this.resource, noun = kind.toLowerCase();
+    if (now?.metadata.uid !== metadata.uid) {
+      throw new Error(`Nothing was changed, because this ${noun} was deleted meanwhile.` +
+        (now ? " Another one has its name now." : ""));
+    }
+    this.resource = now;
+    if (stringify(now.spec) !== stringify(spec)) {
+      throw new SpecChanged(`Nothing was changed, because somebody else has changed this ${noun} meanwhile.`);
     }
   }
 }
