@@ -118,7 +118,7 @@ paths:
           type: string
       - name: fallbackReplicas
         in: query
-        description: "with defaults=1: the replicas if neither the spec nor a default has them"
+        description: "with defaults=1: the replicas if neither the spec nor a default has them, as far as the cluster has nodes"
         schema:
           type: string
       - name: restoredDefaults
@@ -230,7 +230,7 @@ paths:
           type: string
       - name: fallbackReplicas
         in: query
-        description: "with defaults=1: the replicas if neither the spec nor a default has them"
+        description: "with defaults=1: the replicas if neither the spec nor a default has them, as far as the cluster has nodes"
         schema:
           type: string
       - name: X-Weida
@@ -11531,6 +11531,9 @@ components:
           type: array
           items:
             $ref: "#/components/schemas/LeftOutDefault"
+        wantedReplicas:
+          type: integer
+          format: int
     TermStart:
       type: object
       properties:

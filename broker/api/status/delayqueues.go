@@ -4,7 +4,6 @@ import (
 	"fmt"
 
 	"weida/broker/control"
-	"weida/broker/control/feature"
 	"weida/broker/wire/routing"
 )
 
@@ -36,9 +35,7 @@ func (c *Cluster) delayQueueNotices() (list []Notice) {
 		}
 		list = append(list, Notice{
 			Object: "exchange/" + e.Metadata.Name, State: "blocked", Reason: ReasonNoDelayQueue,
-			Message: fmt.Sprintf("from cluster version %d on it refuses delayed messages, because %s", feature.DelayQueues,
-				why),
-			Unhealthy: c.Registry.ClusterVersion >= feature.DelayQueues,
+			Message: "it refuses delayed messages, because " + why, Unhealthy: true,
 		})
 	}
 	return list

@@ -50,7 +50,7 @@ func TestLastHolderIsNotRemoved(t *testing.T) {
 	} {
 		for _, dry := range []bool{false, true} {
 			_, err := CheckLeaving(&test.c.Cluster, control.Mutation{Verb: control.NodeRemove, Name: "n3"}, dry)
-			if (err != nil) != test.refused || (err != nil && !strings.Contains(err.Error(), "WEIDA_HOLD_VERSION=11")) {
+			if (err != nil) != test.refused || (err != nil && !strings.Contains(err.Error(), "WEIDA_HOLD_VERSION=12")) {
 				t.Errorf("%s, dry = %v: %v; want refused = %v", name, dry, err, test.refused)
 			}
 		}
@@ -81,12 +81,8 @@ func TestNoticeOfADelayedExchangeWithoutAQueue(t *testing.T) {
 	}
 	c.Registry.Exchanges = []control.Exchange{{Metadata: control.Metadata{Name: "later"}}}
 	c.Registry.Exchanges[0].Spec.Delayed = true
-	if n, _ := noticeWith(c, ReasonNoDelayQueue); n.Object != "exchange/later" || n.Unhealthy {
-		t.Errorf("before the version rises: %+v", n)
-	}
-	c.Registry.ClusterVersion = control.MaxClusterVersion
-	if n, _ := noticeWith(c, ReasonNoDelayQueue); !n.Unhealthy {
-		t.Errorf("after the version has risen: %+v", n)
+	if n, _ := noticeWith(c, ReasonNoDelayQueue); n.Object != "exchange/later" || !n.Unhealthy {
+		t.Errorf("with the exchange: %+v", n)
 	}
 	c.Registry.Queues[0].Spec.Delays = true
 	if n, found := noticeWith(c, ReasonNoDelayQueue); found {

@@ -128,7 +128,7 @@ func TestLeaderOpensAgainBeforeItsFollowersHaveClosed(t *testing.T) {
 	virtual.Test(t, func(t *testing.T) {
 		c := newClosingCluster(t)
 		for rig.ReplicaOf(c.Nodes[0], "q") != nil {
-			time.Sleep(time.Millisecond)
+			time.Sleep(virtual.Latency / 2) // the followers learn of the close one latency later
 		}
 		if rig.ReplicaOf(c.Nodes[1], "q") == nil {
 			t.Fatal("the follower has closed already")

@@ -121,54 +121,55 @@ func (c cutCluster) useThrough(node int, round string) {
 	}
 }
 
+func cutBothWays(from, to int) bool { return min(from, to) == 0 && max(from, to) == 1 }
+
 func TestEverythingWorksWhileOneLinkIsCut(t *testing.T) {
 	t.Parallel()
-	both := func(from, to int) bool { return min(from, to) == 0 && max(from, to) == 1 }
-	for name, fault := range map[string]struct {
-		nodes int
-		cut   func(from, to int) bool
-	}{
-		"three nodes":   {3, both},
-		"five nodes":    {5, both},
-		"one direction": {3, func(from, to int) bool { return from == 0 && to == 1 }},
-	} {
-		virtual.Run(t, name, func(t *testing.T) {
-			if name != "three nodes" {
-				tier.Volume(t)
-			}
-			c := newCutCluster(t, fault.nodes)
-			time.Sleep(15 * time.Second)
-			c.network.Network.Set(relay.Faults{Cut: fault.cut})
-			heals := time.Now().Add(5 * time.Minute)
-			time.Sleep(30 * time.Second)
-			before := c.terms()
-			for round := range 3 {
-				for node := range c.Nodes {
-					c.useThrough(node, fmt.Sprint("round", round, "-"))
-				}
-				time.Sleep(time.Until(heals) / time.Duration(3-round))
-			}
-			if after := c.terms(); !maps.Equal(before, after) {
-				t.Errorf("the terms were %v, and are %v", before, after)
-			}
-			namesCut := func(n status.Notice) bool { return n.Reason == status.ReasonLinkCut && n.Object == "node/n1" }
-			if s := c.StatusOf(2); s.Healthy || !slices.ContainsFunc(s.Notices, namesCut) {
-				t.Errorf("the status has the notices %+v", s.Notices)
-			}
+	virtual.Test(t, func(t *testing.T) { workWithCut(t, 3, cutBothWays) })
+}
 
-			var refused bool
-			for node := range c.Nodes {
-				v, err := c.Admin(0).Check(c.Ctx, status.CheckCanStop, fmt.Sprint("n", node+1))
-				c.Check(err)
-				refused = refused || (node >= 2 && !v.OK)
-			}
-			if !refused {
-				t.Error("the node that passes the link on may stop")
-			}
+func TestEverythingWorksUnderOtherCuts(t *testing.T) {
+	tier.Volume(t)
+	t.Parallel()
+	virtual.Run(t, "five nodes", func(t *testing.T) { workWithCut(t, 5, cutBothWays) })
+	virtual.Run(t, "one direction", func(t *testing.T) {
+		workWithCut(t, 3, func(from, to int) bool { return from == 0 && to == 1 })
+	})
+}
 
-			c.network.Network.Set(relay.Faults{})
-			c.awaitHealthy()
-			c.useThrough(0, "healed")
-		})
+// workWithCut uses everything through each node during five minutes of a cut.
+func workWithCut(t *testing.T, nodes int, cut func(from, to int) bool) {
+	c := newCutCluster(t, nodes)
+	time.Sleep(15 * time.Second)
+	c.network.Network.Set(relay.Faults{Cut: cut})
+	heals := time.Now().Add(5 * time.Minute)
+	time.Sleep(30 * time.Second)
+	before := c.terms()
+	for round := range 3 {
+		for node := range c.Nodes {
+			c.useThrough(node, fmt.Sprint("round", round, "-"))
+		}
+		time.Sleep(time.Until(heals) / time.Duration(3-round))
 	}
+	if after := c.terms(); !maps.Equal(before, after) {
+		t.Errorf("the terms were %v, and are %v", before, after)
+	}
+	namesCut := func(n status.Notice) bool { return n.Reason == status.ReasonLinkCut && n.Object == "node/n1" }
+	if s := c.StatusOf(2); s.Healthy || !slices.ContainsFunc(s.Notices, namesCut) {
+		t.Errorf("the status has the notices %+v", s.Notices)
+	}
+
+	var refused bool
+	for node := range c.Nodes {
+		v, err := c.Admin(0).Check(c.Ctx, status.CheckCanStop, fmt.Sprint("n", node+1))
+		c.Check(err)
+		refused = refused || (node >= 2 && !v.OK)
+	}
+	if !refused {
+		t.Error("the node that passes the link on may stop")
+	}
+
+	c.network.Network.Set(relay.Faults{})
+	c.awaitHealthy()
+	c.useThrough(0, "healed")
 }
