@@ -185,7 +185,7 @@ func (e *expirer) untilReleased(ctx context.Context, q *engine.Queue, k *control
 	var deadline uint64
 	q.Read(func(s *queue.State) { deadline, _ = s.KeptUntil() })
 	overdue := time.Duration(max(q.Time(), deadline)-deadline) * time.Millisecond
-	if e.held == nil || hasEnded(q, k) || overdue > holdsPatience {
+	if e.held == nil || q.Ownerless() || hasEnded(q, k) || overdue > holdsPatience {
 		return 0
 	}
 	return e.held(ctx, k, overdue)

@@ -76,6 +76,7 @@ func (o *Node) liveOf(q *engine.Queue, raft *raftstore.Status) status.Live {
 		live.Subscriptions, live.Producers = s.Subscriptions(), s.Producers()
 		live.Blocked, live.MessageGroups = k.Blocked, s.MessageGroups()
 		live.Consumers += s.BusyPolls()
+		live.RaisedTTL = s.OutlivesPublishTTL()
 		live.DataLoss, live.Streamed, live.Pause = dataLossOf(s), k.Streamed, pauseOf(s, now)
 	})
 	if raft.ReadOnly != nil {

@@ -89,6 +89,9 @@ func (s *State) spare(p *Policy) {
 			if span.end > lowest {
 				kept = kept.upTo(span.end, max(span.ttl, least))
 			}
+			if next, _, ok := s.backlog.present.next(span.end); e.byPublish && ok {
+				lowest = next // a span whose messages have left takes no room
+			}
 		}
 		kept = kept.upTo(s.backlog.next, before)
 	}
@@ -102,6 +105,20 @@ func (s *State) spareRestored(offset, age uint64) {
 		e.spared = e.spared.upTo(offset, s.policy.TTL)
 	}
 	e.spared = e.spared.upTo(offset+1, cmp.Or(age-AgeSpared, math.MaxUint64))
+}
+
+// OutlivesPublishTTL reports whether a message lives longer than the time to live of its publish would let it. Even a
+// policy with SparesPresent can then shorten its life.
+func (s *State) OutlivesPublishTTL() bool {
+	from := uint64(0)
+	for _, span := range s.expiries.spared {
+		first, _, ok := s.backlog.present.next(from)
+		if ok && first < span.end && span.ttl < cmp.Or(s.policy.TTL, math.MaxUint64) {
+			return true
+		}
+		from = span.end
+	}
+	return false
 }
 
 // AwaitsTTLByPublish reports whether expired messages may wait behind spared ones until a SetPolicy has TTLByPublish.

@@ -70,7 +70,8 @@ func TestExpiryFollowsThePublishAndThePresentPolicy(t *testing.T) {
 			p := Policy{TTL: []uint64{0, 3000, 9000, 50_000}[random.IntN(4)], SparesPresent: true}
 			s.Apply(Command{Kind: SetPolicy, Policy: &p, TTLByPublish: true}, nil)
 			for range random.IntN(2) * random.IntN(100) {
-				publishN(s, 1, Command{Priority: uint8(random.IntN(2) * int(seed%3)), Delay: uint64(random.IntN(2)) * 5000 * (seed % 2)})
+				priority, delay := random.Uint64N(2)*(seed%3), random.Uint64N(2)*(seed%2)*5000
+				publishN(s, 1, Command{Priority: uint8(priority), Delay: delay})
 				messages = append(messages, published{s.Time(), cmp.Or(p.TTL, math.MaxUint32)})
 			}
 			s = throughSnapshot(t, s)
@@ -107,7 +108,23 @@ func TestPolicyWithTTLByPublishUnblocksAQueue(t *testing.T) {
 	c := Command{Kind: SetPolicy, Policy: &p, TTLByPublish: true}
 	s.Apply(c, nil)
 	s.Apply(Command{Kind: Tick, Time: 2001}, nil)
-	if s.Counts().Ready != 1 || !s.Holds(0) || s.AwaitsTTLByPublish() || c.ClusterVersion() != 13 || s.ClusterVersion() != 13 {
+	if s.Counts().Ready != 1 || !s.Holds(0) || s.AwaitsTTLByPublish() ||
+		c.ClusterVersion() != 13 || s.ClusterVersion() != 13 {
 		t.Errorf("the counts are %+v", s.Counts())
+	}
+}
+
+func TestSpansOfMessagesThatHaveLeftTakeNoRoom(t *testing.T) {
+	t.Parallel()
+	s := timed(Policy{})
+	for range 2 * sparedMax {
+		for _, ttl := range []uint64{0, 5} {
+			s.Apply(Command{Kind: SetPolicy, Policy: &Policy{TTL: ttl, SparesPresent: true}, TTLByPublish: true}, nil)
+			publishN(s, 1, Command{})
+		}
+		s.Apply(Command{Kind: Tick, Time: s.Time() + 2000}, nil)
+	}
+	if spans, ready := len(s.expiries.spared), s.Counts().Ready; spans > 2 || ready != 2*sparedMax {
+		t.Errorf("the queue has %d spans and %d messages", spans, ready)
 	}
 }

@@ -8756,6 +8756,8 @@ components:
           type: number
         oldestReadyAgeSeconds:
           type: number
+        raisedTtl:
+          type: boolean
         deadLetterTrouble:
           type: string
         keys:

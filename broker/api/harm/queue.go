@@ -107,7 +107,7 @@ func (c queueChange) ttl() {
 	was, now := &c.before.Delivery, &c.after.Delivery
 	switch ttl := time.Duration(now.TTL); {
 	case bound(uint64(now.TTL), now.TTLZero) >= bound(uint64(was.TTL), was.TTLZero):
-	case !c.holds() || c.after.SparesPresentMessages():
+	case !c.holds() || (c.after.SparesPresentMessages() && c.live() != nil && !c.live().RaisedTTL):
 		if !now.KeepsDeadLetters() {
 			c.warn("a ttl of %v will delete each later message that waits so long"+noDeadLetters, ttl)
 		}

@@ -39,6 +39,8 @@ type Live struct {
 	OldestAgeSeconds float64 `json:"oldestAgeSeconds,omitempty"`
 	// OldestReadyAgeSeconds is the same for the ready messages.
 	OldestReadyAgeSeconds float64 `json:"oldestReadyAgeSeconds,omitempty"`
+	// RaisedTTL says that the queue has messages that were published under a lower ttl than it has now.
+	RaisedTTL bool `json:"raisedTtl,omitempty"`
 	// DeadLetterTrouble says why dead messages cannot be moved; "" if they can.
 	DeadLetterTrouble string `json:"deadLetterTrouble,omitempty"`
 	Keys              uint64 `json:"keys,omitempty"`    // idempotency keys that the queue remembers

@@ -72,8 +72,8 @@ func (q *Queue) NewConsumer(t *LeaderTerm, subscription string, stream ConsumerS
 		detail := "A subscription id must not start with " + queue.EphemeralPrefix
 		return nil, &wire.Error{Code: wire.NotAllowed, Detail: detail}
 	}
-	if subscription == wire.PullSubscription && q.spec.Load().DeleteOnCancel && q.Ownerless() {
-		return nil, &wire.Error{Code: wire.QueueClosing, Detail: "It has lost its last consumer"} // a pull would keep it
+	if err := q.checkOwner(); err != nil && subscription == wire.PullSubscription {
+		return nil, err
 	}
 	c := &Consumer{q: q, term: t, stream: stream, session: t.NewSession(), subscription: subscription}
 	c.returning = t.returning

@@ -48,7 +48,7 @@ func (m *Machine) announceUnused() {
 	if m.leading {
 		at, _ = m.q.state.KeptUntil()
 	}
-	ownerless := m.leading && m.q.isOwnerless(m.q.state)
+	ownerless := m.leading && m.q.state.Ownerless()
 	changed := (at != m.unusedUntil && at != 0) || ownerless != m.ownerless
 	if (changed || (ownerless && mayHandOver(m.q.state))) && m.q.o.Unused != nil {
 		m.q.o.Unused(m.q)
@@ -57,10 +57,16 @@ func (m *Machine) announceUnused() {
 	m.ownerless = ownerless
 }
 
-// Ownerless is queue.State.Ownerless, unless a client that polls has taken the place of the last consumer.
-func (q *Queue) Ownerless() bool { return read(q, q.isOwnerless) }
+// Ownerless is queue.State.Ownerless.
+func (q *Queue) Ownerless() bool { return read(q, (*queue.State).Ownerless) }
 
-func (q *Queue) isOwnerless(s *queue.State) bool { return s.Ownerless() && !q.polled.Load() }
+// checkOwner refuses a pull or a poll that would keep the queue of a client that has gone.
+func (q *Queue) checkOwner() *wire.Error {
+	if q.spec.Load().DeleteOnCancel && q.Ownerless() {
+		return &wire.Error{Code: wire.QueueClosing, Detail: "It has lost its last consumer"}
+	}
+	return nil
+}
 
 // UntilUnused returns how long the leader has to wait before it proposes queue.EndUnused. ok is as for
 // queue.State.KeptUntil.
@@ -160,7 +166,7 @@ func (q *Queue) Keep(ctx context.Context, passive bool) *wire.Error {
 	if read(q, (*queue.State).Ended) {
 		return &wire.Error{Code: wire.QueueClosing, Detail: UnusedDetail}
 	}
-	if !hasLifetime(policy) || (passive && (policy.Expires == 0 || read(q, (*queue.State).Ownerless))) {
+	if !hasLifetime(policy) || (passive && (policy.Expires == 0 || q.Ownerless())) {
 		return nil
 	}
 	q.ending.mu.Lock()

@@ -75,7 +75,6 @@ type Queue struct {
 	closing    atomic.Bool
 	replicated atomic.Bool
 	arriving   atomic.Bool // queue.State.AwaitsRestored, on a leader
-	polled     atomic.Bool // a poll or a pull has come after the last consumer
 	halted     atomic.Pointer[error]
 	watcher    atomic.Pointer[func(uid uint64)] // see OnNextChange
 	// drainBase is one more than the number of messages settled when the drain started; 0 before it starts.

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -243,4 +244,24 @@ func changeAndUndo(r rig, seed uint64) {
 			r.T.Errorf("message %d is in %q, and without the changes in %q", n, got[n], want[n])
 		}
 	}
+}
+
+func TestPolicyThatEndsAKeptBacklogNeedsConsent(t *testing.T) {
+	run(t, 1, func(r rig) {
+		app, none := r.connect("root", "/"), settings{}
+		short := settings{policy: map[string]any{"message-ttl": 4000}}
+		app.fill("q", 0, nil)
+		r.set("q", none, short, true)
+		app.publish("q", 3)
+		r.set("q", short, none, true)
+		time.Sleep(time.Minute)
+		spec := control.DefinitionSpec{
+			Type: "policy", VirtualHost: "/", Name: "q", Value: `{"pattern":"^q$","definition":{"message-ttl":4000}}`,
+		}
+		_, err := r.Admin(0).Apply(r.Ctx, adminclient.NewManifest(control.KindDefinition, "q", spec),
+			adminclient.ChangeOptions{})
+		if harms := fmt.Sprint(adminclient.HarmsOf(err)); !strings.Contains(harms, "will delete up to 3") {
+			r.T.Errorf("the harms are %s", harms)
+		}
+	})
 }

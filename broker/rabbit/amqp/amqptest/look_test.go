@@ -6,6 +6,7 @@ import (
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
+	"weida/broker/client"
 	"weida/fuzz/testbed/virtual"
 )
 
@@ -13,9 +14,16 @@ import (
 
 func TestLookKeepsNoQueueOfADeadWorker(t *testing.T) {
 	t.Parallel()
-	for name, look := range map[string]func(*amqp091.Channel){
-		"passive declare": func(ch *amqp091.Channel) { _, _ = ch.QueueDeclarePassive("dies", false, true, false, false, nil) },
-		"get":             func(ch *amqp091.Channel) { _, _, _ = ch.Get("dies", false) },
+	for name, look := range map[string]func(rig, *amqp091.Channel){
+		"passive declare": func(_ rig, ch *amqp091.Channel) {
+			_, _ = ch.QueueDeclarePassive("dies", false, true, false, false, nil)
+		},
+		"get": func(_ rig, ch *amqp091.Channel) { _, _, _ = ch.Get("dies", false) },
+		"receive": func(r rig, _ *amqp091.Channel) {
+			for range r.Client(0).Receive(r.Ctx, "dies", client.ReceiveOptions{}) {
+				break
+			}
+		},
 	} {
 		virtual.Run(t, name, func(t *testing.T) {
 			r := start(t, 3)
@@ -25,7 +33,7 @@ func TestLookKeepsNoQueueOfADeadWorker(t *testing.T) {
 			r.Check(dies.socket.Close())
 			for round := range 5 {
 				time.Sleep(1500 * time.Millisecond)
-				look(r.channel(monitor))
+				look(r, r.channel(monitor))
 				time.Sleep(100 * time.Millisecond)
 				p.spread(round*jobKeys, (round+1)*jobKeys)
 				r.wantJobs(round*jobKeys, (round+1)*jobKeys, lives, hashWorker{})
@@ -63,5 +71,37 @@ func TestPassiveDeclareRenewsAnExpiry(t *testing.T) {
 		}
 		time.Sleep(3 * time.Minute)
 		r.wantException(errorOf(declarePassive(r, conn, "q")), amqp091.NotFound, "q")
+	})
+}
+
+func TestPauseMakesNoRouteOfADeadWorkersQueue(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r := start(t, 1)
+		lives, dies := r.startWorker(0, "lives", false), r.startWorker(0, "dies", false)
+		r.Check(dies.socket.Close())
+		time.Sleep(time.Second)
+		r.Check(errorOf(r.Admin(0).Pause(r.Ctx, "dies", 0)))
+		time.Sleep(20 * time.Second)
+		r.publisher(r.connect(0)).spread(0, 100)
+		r.wantJobs(0, 100, lives, hashWorker{})
+	})
+}
+
+func TestPassiveDeclaresKeepNoExpiringQueueOfADeadWorker(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r := start(t, 1)
+		conn, socket := r.connectWithSocket(r.url(0), time.Minute)
+		ch, monitor := r.channel(conn), r.connect(0)
+		r.Check(errorOf(ch.QueueDeclare("q", false, true, false, false, amqp091.Table{"x-expires": 15_000})))
+		r.subscribe(ch, "q")
+		r.Check(socket.Close())
+		for range 4 {
+			time.Sleep(time.Second)
+			r.Check(errorOf(declarePassive(r, monitor, "q")))
+		}
+		time.Sleep(3 * time.Second)
+		r.wantException(errorOf(declarePassive(r, monitor, "q")), amqp091.NotFound, "q")
 	})
 }
