@@ -109,6 +109,8 @@ func (s *resourceRoutes) resolveQueue(c *httpapi.Call, m *control.Mutation) (not
 	s.node.ReadState(func(state *control.State) {
 		if m.Queue.Replicas == 0 {
 			notice = state.ResolveReplicas(m)
+		} else if m.Expected != nil || isInProcess(c) { // it writes back the spec that it has read
+			state.KeepWantedReplicas(m)
 		}
 		keepPriorityLevels(state, m)
 		if m.Verb == control.Apply && m.Expected == nil && !isInProcess(c) && state.Version() > 0 {

@@ -27,7 +27,7 @@ func (s *State) ResolveReplicas(m *Mutation) (notice string) {
 	m.Queue = new(*m.Queue)
 	if q := s.queues[m.Name]; q != nil {
 		m.Queue.Replicas = q.Spec.Replicas
-		m.WantedReplicas = q.taken().WantedReplicas
+		s.KeepWantedReplicas(m)
 		return ""
 	}
 	m.Queue.Replicas, m.WantedReplicas, notice = s.newReplicas(m)
@@ -100,16 +100,17 @@ func (t *nodeTable) forNewQueue() int {
 }
 
 // growQueues gives queues the wanted replicas for which an entry has made room. nodes is placeable before the entry.
+// A new queue waits for a dead-letter queue that is missing, because a restore may create that with fewer replicas.
 func (s *State) growQueues(c Command, nodes int, res *Result) {
 	var candidates []*Queue
 	switch q := res.Queue; {
 	case s.nodes.placeable() > nodes:
 		candidates = s.ordered
 	case !res.Changed || c.Mutation == nil || q == nil:
-	case q.Metadata.Generation > 1 && len(s.deadLetters[q.Metadata.Name]) > 0:
-		candidates = s.ordered
+	case q.Metadata.UID == s.version && q.Spec.Delivery.DeadLetterQueue != "" &&
+		s.queues[q.Spec.Delivery.DeadLetterQueue] == nil:
 	default:
-		candidates = []*Queue{s.queues[q.Metadata.Name]}
+		candidates = s.withSources(q.Metadata.Name)
 	}
 	for _, q := range candidates {
 		if replicas := s.replicasWithRoute(q); replicas > q.Spec.Replicas {
@@ -117,6 +118,19 @@ func (s *State) growQueues(c Command, nodes int, res *Result) {
 			res.otherQueues = new(append(*cmp.Or(res.otherQueues, new([]uint64)), q.Metadata.UID))
 		}
 	}
+}
+
+// withSources returns a queue, and those whose dead letters can reach it, in a fixed order.
+func (s *State) withSources(name string) []*Queue {
+	list := []*Queue{s.queues[name]}
+	for i := 0; i < len(list); i++ {
+		for _, source := range s.DeadLetterSources(list[i].Metadata.Name) {
+			if source != name { // each queue has one dead-letter queue, so only this one can recur
+				list = append(list, s.queues[source])
+			}
+		}
+	}
+	return list
 }
 
 // replicasAlone returns the replicas that a queue can have now, apart from its dead-letter queue. A queue that is
@@ -153,12 +167,11 @@ func (s *State) grow(q *Queue, replicas int) {
 	if replicas == q.taken().WantedReplicas {
 		q.Status.Defaults = q.Status.Defaults.wanting(0)
 	}
-	q.Metadata.Generation++
+	q.Metadata.Generation = min(q.Metadata.Generation+1, s.version-q.Metadata.UID+1) // no more than one for each entry
 	s.history.bumpVersion(q.object())
 }
 
-// wantedAfter returns the TakenDefaults.WantedReplicas that the mutation of a queue leaves. old may be nil. Programs
-// write back the spec that they have read, so a stated number counts only if it is another one.
+// wantedAfter returns the TakenDefaults.WantedReplicas that the mutation of a queue leaves. old may be nil.
 func (m *Mutation) wantedAfter(old *Queue) int {
 	spec := m.Queue.WithDefaults()
 	switch {
@@ -167,11 +180,17 @@ func (m *Mutation) wantedAfter(old *Queue) int {
 		return m.Defaults.Restored.WantedReplicas
 	case old == nil && m.WantedReplicas > spec.Replicas:
 		return m.WantedReplicas
-	case old == nil || old.Spec.Replicas != spec.Replicas:
-	case old.taken().WantedReplicas != ReplicasUnknown || m.WantedReplicas == ReplicasUnknown:
+	case old != nil && old.Spec.Replicas == spec.Replicas && m.WantedReplicas != 0:
 		return old.taken().WantedReplicas
 	}
 	return 0
+}
+
+// KeepWantedReplicas lets the mutation of a queue state nothing about its replicas, unless it has another number.
+func (s *State) KeepWantedReplicas(m *Mutation) {
+	if q := s.queues[m.Name]; q != nil {
+		m.WantedReplicas = q.taken().WantedReplicas
+	}
 }
 
 // wanting returns a copy with other WantedReplicas, or nil if there is nothing to say. t may be nil.
@@ -181,13 +200,17 @@ func (t *TakenDefaults) wanting(replicas int) *TakenDefaults {
 	return c.clone()
 }
 
+// MayLackReplicas reports whether a queue from before feature.WantedReplicas may have one replica only by accident.
+func MayLackReplicas(q *Queue) bool {
+	isOwn := q.Spec.IsExclusive() || q.Spec.Delays || routing.IsReplyQueue(q.Metadata.Name)
+	return q.Spec.Replicas == 1 && !isOwn && len(q.Spec.Placement.Nodes) == 0 &&
+		!slices.Contains(q.taken().Fields, pathReplicas)
+}
+
 // markUnknownReplicas is part of the entry that raises the cluster to feature.WantedReplicas.
 func (s *State) markUnknownReplicas() {
 	for _, q := range s.ordered {
-		taken := q.taken()
-		stated := slices.Contains(taken.Kept, pathReplicas) || slices.Contains(taken.Fields, pathReplicas)
-		isOwn := q.Spec.IsExclusive() || q.Spec.Delays || routing.IsReplyQueue(q.Metadata.Name)
-		if q.Spec.Replicas == 1 && !stated && !isOwn && len(q.Spec.Placement.Nodes) == 0 {
+		if MayLackReplicas(q) {
 			q.Status.Defaults = q.Status.Defaults.wanting(ReplicasUnknown)
 			s.history.bumpVersion(q.object())
 		}

@@ -40,3 +40,19 @@ func TestFitReplicas(t *testing.T) {
 		}
 	}
 }
+
+// A backup of a single node has cycles whose queues have one replica, and some of them want more.
+func TestRestoredCycleGrowsOnlyAsAWhole(t *testing.T) {
+	t.Parallel()
+	for wantedByRetry, want := range map[int]int{0: 1, 3: 3} {
+		r := newDefaultsRegistry(t, MaxClusterVersion)
+		to := func(target string) QueueSpec { return QueueSpec{Delivery: DeliveryPolicy{DeadLetterQueue: target}} }
+		r.must(restoredWith("work", to("retry"), &TakenDefaults{WantedReplicas: 3}))
+		r.must(restoredWith("retry", to("work"), &TakenDefaults{WantedReplicas: wantedByRetry}))
+		for name, q := range r.s.queues {
+			if q.Spec.Replicas != want {
+				t.Errorf("%s has %d replicas, want %d", name, q.Spec.Replicas, want)
+			}
+		}
+	}
+}

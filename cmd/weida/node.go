@@ -245,8 +245,8 @@ func printEnrolled(verb control.Verb, e setup.Enrolled) {
 		fmt.Println("\nTwo nodes tolerate no failure, so it stays `joining` until you add and start a third.")
 	}
 	if verb == control.NodeAdd && e.Members == 3 {
-		fmt.Printf("\nThe existing queues keep their one replica, also those that AMQP clients have declared. To let one\n"+
-			"survive the loss of a node, set its spec.replicas to 3 with `%s apply`.\n", wording.Self())
+		fmt.Printf("\nThe queues that have stated no replicas get three once it is a member. `%s status` then names those\n"+
+			"of an earlier release, which keep one.\n", wording.Self())
 	}
 	if e.HTTPS != "" {
 		fmt.Printf("\nIt serves %s, which the cluster's ca.pem verifies.\n", e.HTTPS)

@@ -242,8 +242,8 @@ func statusText(c *status.ClusterStatus, all bool) []byte {
 		if term == 0 {
 			term = -1 // unknown
 		}
-		fmt.Fprintf(w, "%s\t%s\t%s\t%d of %d\t%s\t%s\t%s%s\n", g.Health, g.Group, wording.OrDash(g.Leader), g.InStep, g.Factor,
-			count(g.BehindEntries), span(g.BehindMS), count(term), dormant)
+		fmt.Fprintf(w, "%s\t%s\t%s\t%d of %d\t%s\t%s\t%s%s\n", g.Health, g.Group, wording.OrDash(g.Leader), g.InStep,
+			g.Factor, count(g.BehindEntries), span(g.BehindMS), count(term), dormant)
 	}
 	_ = w.Flush() // writes to a buffer cannot fail
 	writeRemarks(&b, c)

@@ -23,7 +23,7 @@ const sparedFile = "spared.tar.zst"
 type sparedContents struct{ fixtureNodes }
 
 // fillSpared gives the queue retry message 1 before its policy, and 2 and 3 under it. These two have expired, and go to
-// the queue jobs. The queues single and exact have one replica. The registry knows only that single has stated that.
+// the queue jobs. The queues single and exact have one replica.
 func fillSpared(c *cluster, bin string) {
 	t := c.t
 	c.run(bin, "create", "queue", "single", "--replicas=1", "--wait")
@@ -88,8 +88,8 @@ func TestSparedStoreOpens(t *testing.T) {
 			c.awaitHealthy()
 			c.awaitVersion(int(control.MaxClusterVersion), c.nodes...)
 			checkSparedContents(c)
-			if out := c.run(bin, "status"); strings.Contains(out, `["exact"]`) != (len(c.nodes) > 1) {
-				c.t.Errorf("only a cluster names the queue that may not have stated its one replica:\n%s", out)
+			if out := c.run(bin, "status"); strings.Contains(out, `["exact" "single"]`) != (len(c.nodes) > 1) {
+				c.t.Errorf("only a cluster names the queues that may not have stated their one replica:\n%s", out)
 			}
 		})
 	})
@@ -106,5 +106,9 @@ func TestSparedBackupRestores(t *testing.T) {
 		c.start(currentBinary(t), c.nodes...)
 		c.awaitHealthy()
 		checkSparedContents(c)
+		if q, err := getJSON[status.Queue](c.nodes[0], "/v1/queues/exact"); err != nil || q.Status.Defaults == nil ||
+			q.Status.Defaults.WantedReplicas != control.ReplicasUnknown {
+			t.Errorf("the queue with one replica is %+v, %v", q, err)
+		}
 	})
 }

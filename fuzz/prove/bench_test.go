@@ -110,13 +110,18 @@ func keepCoresBusy(t *testing.T) {
 	}
 }
 
-func TestBenchNamesAnImposedLimit(t *testing.T) { imposeLimits(t, false) }
+func TestBenchNamesAnImposedLimit(t *testing.T) {
+	tier.Long(t, tier.Root)
+	imposeLimits(t, false)
+}
 
 // The counters of a busy host prove only quotas. For any other limit, bench has to say so.
-func TestBenchNamesNoWrongLimitOnABusyHost(t *testing.T) { imposeLimits(t, true) }
+func TestBenchNamesNoWrongLimitOnABusyHost(t *testing.T) {
+	tier.Long(t, tier.Root)
+	imposeLimits(t, true)
+}
 
 func imposeLimits(t *testing.T, busy bool) {
-	tier.Long(t, tier.Root)
 	shape := func(h host, device, rule string) func(*rig, *command) {
 		return func(r *rig, _ *command) { h.run(r.t, "tc qdisc add dev "+device+" root "+rule) }
 	}

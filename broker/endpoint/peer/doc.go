@@ -34,8 +34,8 @@
 //
 // A frame that cannot be sent is dropped and counted; Raft sends it again. A lost link is redialled, at once if it had
 // been stable and then with backoff. A link is lost after endpoint.PeerIdleMax of silence, or sooner if an ICMP error
-// says that the peer's port is closed and a probe gets no answer. If the peer cannot be dialled, the link goes through a
-// tunnel (tunnel.go).
+// says that the peer's port is closed and a probe gets no answer. If the peer cannot be dialled, the link goes through
+// a tunnel (tunnel.go).
 //
 // docs/internals/peer-protocol.md specifies the bytes on the streams.
 //

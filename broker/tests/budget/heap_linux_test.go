@@ -72,7 +72,8 @@ func (l *mixedLoad) native() {
 
 // amqp uses temporary resources on a new connection, and works off the jobs. It rejects the first one.
 func (l *mixedLoad) amqp() {
-	conn, err := amqp091.DialConfig("amqp://guest:guest@"+l.Nodes[0].AMQPAddr().String(), amqp091.Config{Dial: virtual.Dial})
+	url := "amqp://guest:guest@" + l.Nodes[0].AMQPAddr().String()
+	conn, err := amqp091.DialConfig(url, amqp091.Config{Dial: virtual.Dial})
 	l.Check(err)
 	defer conn.Close()
 	ch, err := conn.Channel()

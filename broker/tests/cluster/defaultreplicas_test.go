@@ -94,7 +94,12 @@ func TestQueuesWithoutStatedReplicasGrowWithTheCluster(t *testing.T) {
 		queues := makeUnstated(r)
 		applySpec(r, "stated", control.QueueSpec{Replicas: 1})
 		applySpec(r, "follows", rig.DyingTo("stated", control.QueueSpec{}))
-		applySpec(r, "target", r.Queue("target").Spec) // as an editor writes it back
+		applySpec(r, "later", control.QueueSpec{})
+		applySpec(r, "later", control.QueueSpec{Replicas: 1})
+		read := r.Queue("target")
+		_, err := r.Admin(0).Apply(r.Ctx, adminclient.NewManifest(control.KindQueue, "target", read.Spec),
+			adminclient.ChangeOptions{Expected: &read.Metadata.ResourceVersion}) // as an editor writes it back
+		r.Check(err)
 		wantReplicas(r, 1, queues...)
 		r.PublishNumbered(r.Producer(r.Client(0), "quorum", client.ProducerOptions{Want: wire.Stored(wire.Flushed)}), 0, 20)
 
@@ -102,7 +107,7 @@ func TestQueuesWithoutStatedReplicasGrowWithTheCluster(t *testing.T) {
 		r.Join("n2")
 		r.Join("n3")
 		awaitVoters(r, 3, queues...)
-		wantReplicas(r, 1, "stated", "follows")
+		wantReplicas(r, 1, "stated", "later", "follows")
 		applySpec(r, "stated", control.QueueSpec{Replicas: 3})
 		awaitVoters(r, 3, "stated", "follows")
 		r.AwaitStatus(0, "all is in sync", func(s status.ClusterStatus) bool { return s.Healthy && s.InSync })

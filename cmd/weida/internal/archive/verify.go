@@ -19,6 +19,7 @@ import (
 // Backup is a verified file.
 type Backup struct {
 	Header
+	Version   uint32     // of its format
 	Resources []Resource // all but the queues
 	Queues    []*Queue
 	Revoked   []Revocation
@@ -129,6 +130,7 @@ func Verify(file io.ReaderAt) (*Backup, error) {
 			if err := v.end(r); err != nil {
 				return nil, err
 			}
+			v.backup.Version = v.version
 			return &v.backup, nil
 		default:
 			err = r.damaged("a record of kind %q is out of place", r.kind)

@@ -126,6 +126,7 @@ func (r *restoreRun) setRestoring(ctx context.Context, s *restoreStep, restoring
 		if changed.Spec, err = withRestoring(it.Spec, restoring); err != nil {
 			return err
 		}
+		changed.Spec = withoutReplicas(changed.Spec)
 		if it, err = r.api.Apply(ctx, &changed, adminclient.ChangeOptions{}); err == nil {
 			s.existing = it
 		}

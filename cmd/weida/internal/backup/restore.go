@@ -47,6 +47,7 @@ type restoreRun struct {
 	client   *client.Client
 	producer string                           // the id under which the messages are published
 	version  uint32                           // the cluster version
+	format   uint32                           // the version of the file
 	existing map[string]*adminclient.Resource // before the restore, by KIND/NAME
 	listed   map[uint64]*adminclient.Resource // the queues as awaitReady last saw them, by uid
 	quotas   bool                             // the cluster has a quota, which must not refuse the restore
@@ -254,6 +255,7 @@ func postponeExpiry(queues []*restoreStep) (expiring []*adminclient.Manifest, _ 
 		if err != nil {
 			return nil, s.failed(err)
 		}
+		final.Spec = withoutReplicas(final.Spec)
 		expiring = append(expiring, &final)
 	}
 	return expiring, nil

@@ -97,6 +97,7 @@ type restorePlanner struct {
 
 // plan returns the steps of a restore: the queues first and the connectors last. Its error lists every obstacle.
 func (r *restoreRun) plan(ctx context.Context, b *archive.Backup) ([]*restoreStep, error) {
+	r.format = b.Version
 	r.existing = make(map[string]*adminclient.Resource)
 	p := &restorePlanner{
 		restoreRun: r, nodes: make(map[string]bool),
@@ -289,6 +290,7 @@ func (p *restorePlanner) fitQueue(s *restoreStep, spec *control.QueueSpec) (chan
 			fewer = p.members
 		}
 		s.note("spec.replicas is %d instead of %d", fewer, spec.Replicas)
+		p.wantReplicas(s, spec.Replicas)
 		spec.Replicas, changed = fewer, true
 	}
 	pins := append(slices.Clone(spec.Placement.Nodes), spec.Placement.PreferredLeader)
