@@ -48,8 +48,8 @@ func (t Target) Notes() []string {
 	return notes
 }
 
-// Deletions returns those of Notes after which a dropped message is in no queue. It leaves out those that
-// AllowDrops allows.
+// Deletions returns those of Notes after which a dropped message is in no queue. AllowDrops leaves out those for
+// lack of room.
 func (t Target) Deletions() []string { return t.drops(false) }
 
 // drops returns the ways in which the queue drops messages. kept includes those that leave them in another place.
@@ -62,7 +62,7 @@ func (t Target) drops(kept bool) (notes []string) {
 			notes = append(notes, "the target "+text)
 		}
 	}
-	add(dead && (p.TTL != 0 || (p.TTLZero && unallowed)),
+	add(dead && (p.TTL != 0 || p.TTLZero),
 		fmt.Sprintf("has a ttl: messages that wait there for %v %s", time.Duration(p.TTL), fate))
 	add(dead && unallowed && p.HasMaxLength() && !t.refusesAtLength(),
 		"has a maximum length: messages beyond it "+fate)

@@ -191,6 +191,16 @@ func TestTransfersAndReturns(t *testing.T) {
 	wantHarms(t, back(Return{Policy: keeps, Count: 2, UsesAttempt: true}))
 }
 
+func TestAllowDropsCoversOnlyALackOfRoom(t *testing.T) {
+	into := func(p control.DeliveryPolicy) Verdict {
+		target := &control.Queue{Spec: control.QueueSpec{Delivery: p}}
+		return Judge(Change{Transfer: &Transfer{Target: target, AllowDrops: true}}, Facts{})
+	}
+	wantHarms(t, into(control.DeliveryPolicy{TTLZero: true}), "has a ttl")
+	wantHarms(t, into(control.DeliveryPolicy{TTLZero: true, DeadLetterQueue: "d"}))
+	wantHarms(t, into(control.DeliveryPolicy{MaxLength: 1}))
+}
+
 func TestLimitsHarmMessagesThatWaitElsewhere(t *testing.T) {
 	for name, route := range map[string]string{
 		"queue": `"deadLetterQueue":"d"`, "exchange": `"deadLetterExchange":"front"`,
