@@ -1,6 +1,7 @@
 package harm
 
 import (
+	"fmt"
 	"strconv"
 	"strings"
 	"testing"
@@ -88,6 +89,9 @@ func TestPolicyNamesTheEmptyQueuesThatItLimits(t *testing.T) {
 		value := strconv.Quote(`{"pattern":".*","definition":{` + definition + `}}`)
 		return `{"type":"policy","virtualHost":"/","name":"p","value":` + value + `}`
 	}
+	retries := func(of string, first, longest int) string {
+		return fmt.Sprintf(`"delayed-retry-type":%q,"delayed-retry-min":%d,"delayed-retry-max":%d`, of, first, longest)
+	}
 	for _, x := range [][3]string{ // the definitions before and after, and the harm
 		{`"ha-mode":"all"`, `"message-ttl":5`, "the ttl 5ms"},
 		{`"ha-mode":"all"`, `"max-length-bytes":5,"overflow":"reject-publish"`, "the maxLengthBytes 5"},
@@ -95,8 +99,14 @@ func TestPolicyNamesTheEmptyQueuesThatItLimits(t *testing.T) {
 		{`"max-length":5`, `"max-length":5,"overflow":"reject-publish"`, "a refusal"},
 		{`"delivery-limit":5`, `"delivery-limit":1`, "the maxAttempts 2"},
 		{`"dead-letter-exchange":"x"`, `"dead-letter-exchange":"y"`, `the dead-letter route "y"`},
+		{`"message-ttl":5`, `"dead-letter-exchange":"x"`, `the dead-letter route "x"`},
+		{`"ha-mode":"all"`, retries("all", 1000, 1000), "a retry delay of up to 1s"},
+		{retries("failed", 1000, 5000), retries("failed", 2000, 5000), "a retry delay of up to 5s"},
+		{retries("failed", 1000, 5000), retries("failed", 1000, 6000), "a retry delay of up to 6s"},
+		{retries("failed", 1000, 5000), retries("all", 1000, 5000), "a retry delay of up to 5s"},
+		{retries("all", 1000, 5000), retries("failed", 500, 4000)},
 		{`"message-ttl":5`, `"message-ttl":6`},
-		{`"message-ttl":5`, `"dead-letter-exchange":"x"`},
+		{`"message-ttl":5,"dead-letter-exchange":"x"`, `"dead-letter-exchange":"x"`},
 	} {
 		c := newTestCluster(t)
 		c.live = new(status.Live)

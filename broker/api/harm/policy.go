@@ -41,7 +41,7 @@ func (j *judge) definition(m *control.Mutation) {
 	}
 }
 
-// laterLimits names the values of a spec that remove, refuse or reroute messages which an earlier spec does not.
+// laterLimits names the values of a spec that remove, refuse, delay or reroute messages beyond an earlier spec.
 func laterLimits(before, after *control.QueueSpec) (list []string) {
 	was, now := &before.Delivery, &after.Delivery
 	lower := func(field string, was, now uint64, shown any) {
@@ -65,10 +65,18 @@ func laterLimits(before, after *control.QueueSpec) (list []string) {
 	if was.HasMaxLength() && !was.RejectPublish && !was.RejectPublishDLX && (now.RejectPublish || now.RejectPublishDLX) {
 		list = append(list, "a refusal at its maximum length")
 	}
-	if was.KeepsDeadLetters() && now.KeepsDeadLetters() && deadLetterRoute(was) != deadLetterRoute(now) {
+	if now.KeepsDeadLetters() && deadLetterRoute(was) != deadLetterRoute(now) {
 		list = append(list, "the dead-letter route "+deadLetterRoute(now))
 	}
+	if now.FailedRetryDelay > max(was.FailedRetryDelay, was.Backoff.Initial) ||
+		now.ReturnedRetryDelay > was.ReturnedRetryDelay || longestRetryDelay(now) > longestRetryDelay(was) {
+		list = append(list, fmt.Sprintf("a retry delay of up to %v", time.Duration(longestRetryDelay(now))))
+	}
 	return list
+}
+
+func longestRetryDelay(p *control.DeliveryPolicy) control.Duration {
+	return max(p.FailedRetryDelay, p.ReturnedRetryDelay, p.MaxRetryDelay, p.Backoff.Initial, p.Backoff.Max)
 }
 
 func deadLetterRoute(p *control.DeliveryPolicy) string {
