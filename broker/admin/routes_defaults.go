@@ -9,6 +9,7 @@ import (
 	"weida/broker/admin/httpapi"
 	"weida/broker/api/status"
 	"weida/broker/control"
+	"weida/broker/wire/routing"
 )
 
 var (
@@ -120,7 +121,9 @@ func defaultsWarnings(v *control.DefaultValues, state *control.State) (warnings 
 	}
 	const missing = "the dead-letter %s %q does not exist; dead letters wait in their queues until it does"
 	p := &v.Delivery
-	if _, ok := state.Exchange(p.DeadLetterExchange); !ok && p.DeadLetterExchange != "" {
+	_, stored := state.Exchange(p.DeadLetterExchange)
+	_, byKey := p.DefaultExchangePrefix()
+	if p.DeadLetterExchange != "" && !stored && !byKey && !routing.IsStandardExchange(p.DeadLetterExchange) {
 		warnings = append(warnings, fmt.Sprintf(missing, "exchange", p.DeadLetterExchange))
 	}
 	switch target, ok := state.Queue(p.DeadLetterQueue); {

@@ -42,6 +42,11 @@ var StandardExchanges = map[string]Type{
 	"amq.direct": Direct, "amq.fanout": Fanout, "amq.topic": Topic, "amq.headers": Headers, "amq.match": Headers,
 }
 
+// IsStandardExchange reports whether a full name is that of one of StandardExchanges, in any virtual host.
+func IsStandardExchange(full string) bool {
+	return StandardExchanges[full[strings.LastIndexByte(full, '/')+1:]] != ""
+}
+
 // PrefixIn returns the prefix of the virtual host that a full name belongs to. declaredIn is the field VirtualHost of
 // its spec. Without that, the part of the name before its first slash counts as the host.
 func PrefixIn(full, declaredIn string) string {

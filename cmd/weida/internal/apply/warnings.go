@@ -226,6 +226,9 @@ func PolicyWarnings(ctx context.Context, a *adminclient.Client, applied []*admin
 			if byKey && key == "" { // each message names its own queue
 				continue
 			}
+			if routing.IsStandardExchange(exchange) { // it is stored only with its first binding
+				continue
+			}
 			if _, err := a.Get(ctx, control.KindExchange, exchange); !adminclient.HasCode(err, wire.NoSuchResource) {
 				continue
 			}
