@@ -46,13 +46,14 @@ func (o *observer) delayedExchangeOf(queue string) (exchange string, exists bool
 }
 
 // refuseDelayQueueDeletion keeps the queue of a delayed exchange, which would refuse all messages during the drain.
+// The code is not wire.Unsafe, which AMQP and the management API report as a refusal that passes.
 func (o *observer) refuseDelayQueueDeletion(m *control.Mutation) error {
 	if m.Kind != control.KindQueue || m.Verb != control.Delete {
 		return nil
 	}
 	if exchange, exists := o.delayedExchangeOf(m.Name); exists {
-		return httpapi.Refuse(http.StatusConflict, wire.Unsafe, "this queue belongs to a delayed exchange; `weida delete "+
-			"exchange %s` deletes both, and `weida purge %s` only the messages", wording.ShellQuote(exchange),
+		return httpapi.Refuse(http.StatusConflict, wire.BadRequest, "this queue belongs to a delayed exchange; `weida "+
+			"delete exchange %s` deletes both, and `weida purge %s` only the messages", wording.ShellQuote(exchange),
 			wording.ShellQuote(m.Name))
 	}
 	return nil

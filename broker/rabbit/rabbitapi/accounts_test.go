@@ -364,6 +364,18 @@ func TestDeletedHostLeavesNoDelayedMessages(t *testing.T) {
 	})
 }
 
+func TestDeletionOfADelayQueueIsRefusedForGood(t *testing.T) {
+	run(t, 1, func(r rig) {
+		r.do(`PUT exchanges/%2F/x {"type":"x-delayed-message","arguments":{"x-delayed-type":"fanout"}}`)
+		r.Until("the exchange has its queue", func() bool {
+			return slices.ContainsFunc(r.Nodes[0].Registry().Queues, func(q control.Queue) bool { return q.Spec.Delays })
+		})
+		for _, query := range []string{"", "?if-empty=true"} {
+			r.ask("root", "DELETE queues/%2F/amq.delayed:x"+query).has(400, "belongs to a delayed exchange")
+		}
+	})
+}
+
 func TestPasswordMayEqualAnotherClientsToken(t *testing.T) {
 	run(t, 1, func(r rig) {
 		r.do("PUT users/app "+saltedUser("1111", tokenOf("root")), "PUT permissions/%2F/app "+allRights,
