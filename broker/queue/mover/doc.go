@@ -97,8 +97,9 @@
 //   - many messages wait: The leader remembers how many of the first ones wait for blocked targets, and a plan begins
 //     behind them.
 //   - bindings: The mover's registry is as recent as that of a publish.
-//   - no route: The message waits, and is reported. If it was published over AMQP, the mover lets its registry catch
-//     up, routes again, and then drops and counts it, unless a stopped binding matches.
+//   - no route: The message waits, and is reported. If its producer is an AMQP listener, the mover lets its registry
+//     catch up, routes again, and then drops and counts it, unless a stopped binding matches. It does the same with a
+//     dead letter that its own queue would drop.
 //   - the life of the queue: The control leader creates it, with three replicas once the cluster has three members. A
 //     publisher waits for that. A refusal by this queue never counts as "unbound".
 //   - X is deleted: The same entry deletes the queue.

@@ -65,8 +65,20 @@ func (r *deadLetterRouter) readableDue(h wire.Headers, past *messagePast) routin
 	return routing.Message{Header: table.Lookup, HeaderType: table.Type, HeaderBytes: table.Bytes()}
 }
 
-// hasNoRoute reports whether a due message that reaches no queue is dropped, if it is droppable. One that a stopped
-// route matches waits. So does one that a successor of its auto-delete exchange may yet get a binding for.
+// dropsDue reports whether a due message ends if it has no route. That of an AMQP publisher does, as in RabbitMQ's
+// plugin. A dead letter does if it would in the queue in which it has died.
+func (m *Mover) dropsDue(msg *queue.Message) bool {
+	past, _ := m.pastOf(msg) // an unreadable message stays
+	if past.ofAMQP || past.droppedBy == "" {
+		return past.ofAMQP
+	}
+	var origin control.Queue
+	m.port.Registry(func(s *control.State) { origin, _ = s.Queue(past.droppedBy) })
+	return !keepsAll(origin.Spec)
+}
+
+// hasNoRoute reports whether a due message that reaches no queue is left to dropsDue. One that a stopped route matches
+// waits. So does one that a successor of its auto-delete exchange may yet get a binding for.
 func (m *Mover) hasNoRoute(s *control.State, exchange string, msg *routing.Message) bool {
 	e, found := s.Exchange(exchange)
 	now := m.q.Clock().Now()

@@ -49,7 +49,7 @@ func (p *deadLetterPlanner) hasRoomToOwe(msg *queue.Message) bool {
 
 // forgoes reports whether a blocked target misses its copy of a message that is safe in another queue.
 func (p *deadLetterPlanner) forgoes(msg *queue.Message, t *deadLetterTarget) bool {
-	return slices.Contains(p.strangers, t.Metadata.UID) && !p.hasRoomToOwe(msg) && !p.m.keepsAll()
+	return slices.Contains(p.strangers, t.Metadata.UID) && !p.hasRoomToOwe(msg) && !keepsAll(p.m.q.Spec())
 }
 
 // mayOwe reports whether the queue records the targets that a message waits for, which is safe in another queue.

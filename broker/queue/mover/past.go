@@ -10,6 +10,7 @@ import (
 	"weida/broker/queue/engine"
 	"weida/broker/wire"
 	"weida/broker/wire/amqp/properties"
+	"weida/broker/wire/copies"
 	"weida/broker/wire/deaths"
 )
 
@@ -20,9 +21,11 @@ type messagePast struct {
 	asksForDelay bool
 	// trusted says that it is a due message whose origin a mover or an admin has written.
 	trusted bool
-	// droppable says that it is a due message which ends if it has no route. It was published over AMQP, where the
-	// plugin of RabbitMQ does that, or a maximum length has dropped it.
-	droppable bool
+	// ofAMQP says that it is a due message which an AMQP client has published. A header cannot tell that, because dead
+	// letters and other publishers pass headers on.
+	ofAMQP bool
+	// droppedBy is the queue whose maximum length has made a due message a dead letter, or "".
+	droppedBy string
 	// expiredIn has the queues in which it has expired or was dropped since a consumer last failed on it, the most
 	// recent first.
 	expiredIn []string
@@ -31,6 +34,9 @@ type messagePast struct {
 	exchange      string
 	routesVersion uint64
 }
+
+// mayEnd reports whether it is a due message that can be dropped for lack of a route.
+func (p *messagePast) mayEnd() bool { return p.ofAMQP || p.droppedBy != "" }
 
 // messagePasts has the pasts of the dead messages that a Mover has examined.
 type messagePasts struct{ byOffset map[uint64]messagePast }
@@ -63,14 +69,13 @@ func (m *Mover) pastOf(msg *queue.Message) (messagePast, *moveFailure) {
 			past.expiredIn = nil
 		}
 	}
-	if m.routesDue() && headers.Get(wire.HeaderOriginQueue) != "" {
-		stored, _ := m.source.messageAt(msg.Offset)
-		past.trusted = stored.TrustedOrigin
-	}
 	if m.routesDue() {
-		_, amqp := headers.Lookup(wire.HeaderAMQPProperties)
-		died := deaths.Of(headers)
-		past.droppable = amqp || (past.trusted && len(died) > 0 && died[0].Reason == queue.DeadMaxLength.String())
+		stored, _ := m.source.messageAt(msg.Offset)
+		past.ofAMQP = copies.IsSenderID(stored.Producer)
+		past.trusted = stored.TrustedOrigin && headers.Get(wire.HeaderOriginQueue) != ""
+		if died := deaths.Of(headers); past.trusted && len(died) > 0 && died[0].Reason == wire.ReasonMaxLength {
+			past.droppedBy = strings.Clone(died[0].Queue)
+		}
 	}
 	m.pasts.byOffset[msg.Offset] = past
 	return past, nil

@@ -222,7 +222,7 @@ func (r *deadLetterRouter) routeHeaders(msg *queue.Message, keys routedBy) *dead
 	if past.asksForDelay && readable.AsksDelay != nil {
 		route = cmp.Or(r.begunRoute(msg, keys, readable, route), route)
 	}
-	if route.why != nil && route.why.code == wire.UnknownQueue && !past.asksForDelay && !past.droppable {
+	if route.why != nil && route.why.code == wire.UnknownQueue && !past.asksForDelay && !past.mayEnd() {
 		past.unrouted, past.routesVersion, past.exchange = route, r.routesVersion, r.policy.DeadLetterExchange
 		r.m.pasts.byOffset[msg.Offset] = past
 	}

@@ -44,12 +44,11 @@ func (m *Mover) canCatchUp(now time.Time) bool {
 
 // mayDrop reports whether the queue drops unroutable messages.
 func (m *Mover) mayDrop() bool {
-	return m.routesDue() || (!m.keepsAll() && m.q.Spec().Delivery.HasMaxLength())
+	return m.routesDue() || (!keepsAll(m.q.Spec()) && m.q.Spec().Delivery.HasMaxLength())
 }
 
-// keepsAll reports whether the queue has asked that no dead letter is dropped.
-func (m *Mover) keepsAll() bool {
-	spec := m.q.Spec()
+// keepsAll reports whether a queue has asked that no dead letter is dropped.
+func keepsAll(spec control.QueueSpec) bool {
 	// An old spec records this strategy only in its ignored arguments.
 	return spec.Delivery.KeepUnroutable || strings.Contains(spec.IgnoredArguments, "x-dead-letter-strategy=at-least-once")
 }
@@ -59,8 +58,7 @@ func (p *deadLetterPlanner) isUnroutable(msg *queue.Message, route *deadLetterRo
 		return false
 	}
 	if p.m.routesDue() {
-		past, _ := p.m.pastOf(msg) // an unreadable message stays
-		return past.droppable
+		return p.m.dropsDue(msg)
 	}
 	return !p.m.awaitsBindings(msg)
 }
@@ -79,7 +77,7 @@ func (r *deadLetterRouter) matchesNothing(s *control.State, m routing.Message) b
 		return r.m.hasNoRoute(s, exchange, &m)
 	}
 	e, found := s.Exchange(exchange)
-	standard := routing.StandardExchanges[exchange[strings.LastIndexByte(exchange, '/')+1:]] != ""
+	standard := routing.IsStandardExchange(exchange)
 	r.m.late.saw(found || standard, r.m.q.Clock().Now())
 	if found {
 		return routing.MatchesNothing(control.RoutesOf(s), e.Metadata.UID, &m)

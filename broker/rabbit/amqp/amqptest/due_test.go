@@ -377,3 +377,45 @@ func requeueKeepsTheOrderOfDueTimes(h hostRig) {
 	h.Check(ch.Close())
 	h.expect(next, true, upTo(6)...)
 }
+
+// All of these messages have the properties of an AMQP publisher.
+func TestDueMessageWithoutARouteEndsByItsOrigin(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r := start(t, 1, inprocess.AdminRole)
+		diesBy := func(p control.DeliveryPolicy) func(hostRig) {
+			return func(h hostRig) {
+				p.DeadLetterExchange = h.prefix + "later"
+				h.MakeQueue(h.prefix+"source", control.QueueSpec{Delivery: p})
+				h.publisher(h.conn).storeDelayed("", "source", 0, 1)
+			}
+		}
+		for name, c := range map[string]struct {
+			send  func(hostRig)
+			waits uint64
+		}{
+			"published": {func(h hostRig) { h.publisher(h.conn).storeDelayed("later", "key", 0, 1) }, 0},
+			"expired":   {diesBy(control.DeliveryPolicy{TTL: control.Duration(time.Second)}), 1},
+			"dropped":   {diesBy(control.DeliveryPolicy{MaxLengthZero: true}), 0},
+			"kept":      {diesBy(control.DeliveryPolicy{MaxLengthZero: true, KeepUnroutable: true}), 1},
+			"passed on": {func(h hostRig) {
+				h.declare("q", true, nil)
+				h.Check(h.ch.QueueBind("q", "key", "later", false, nil))
+				_, err := h.Client().PublishToExchange(h.Ctx, h.prefix+"later", client.Message{
+					RoutingKey: "key",
+					Headers:    wire.Headers{{Key: wire.HeaderAMQPProperties, Value: "\x00\x00"}, {Key: "x-delay", Value: "1000"}},
+				})
+				h.Check(err)
+				h.Check(h.ch.QueueUnbind("q", "key", "later", nil))
+			}, 1},
+		} {
+			h := newHost(r)
+			h.delayed("later")
+			c.send(h)
+			time.Sleep(10 * time.Second)
+			if live := h.delaysOf("later"); live.In != 1 || live.Present() != c.waits {
+				t.Errorf("%s: the exchange has got %d messages, and holds %d", name, live.In, live.Present())
+			}
+		}
+	})
+}
