@@ -23,6 +23,7 @@ import (
 	"weida/cmd/weida/internal/exit"
 	"weida/cmd/weida/internal/remote"
 	"weida/cmd/weida/internal/terminal"
+	"weida/internal/lists"
 )
 
 // Options are the choices of a backup.
@@ -45,20 +46,18 @@ type backupRun struct {
 	bar       *terminal.Bar
 	graph     deadLetterGraph
 	exclusive map[string]bool   // the names of the queues that are left out for that reason
-	exchanges map[string]bool   // all of the cluster; true if the file has one with all its bindings
 	names     map[uint64]string // of the queues that it takes, by uid
 	empty     emptyRun
 	listed    time.Time // when it began to list the resources
 	awaited   string    // the queue that the backup was waiting for when it failed
 
-	wholeExchanges []archive.Resource // with --skip-queue: all exchanges, with their bindings to the skipped queues
+	wholeExchanges []archive.Resource // with a selection: all exchanges, with their bindings to the other queues too
 	skipped        *skippedRoutes     // of those
 }
 
 // Take writes a backup file. The file appears only when it is complete and flushed.
 func Take(ctx context.Context, cluster remote.Cluster, o Options) (*Report, error) {
 	b := &backupRun{Options: o, cluster: cluster, graph: make(deadLetterGraph), exclusive: make(map[string]bool)}
-	b.exchanges = make(map[string]bool)
 	report, err := b.run(ctx)
 	if err != nil && ctx.Err() != nil {
 		err = b.interrupted()
@@ -126,7 +125,7 @@ func (b *backupRun) run(ctx context.Context) (_ *Report, err error) {
 	if err := b.saveRevocations(ctx); err != nil {
 		return nil, err
 	}
-	queues = b.withoutUnselectedDelays(queues, report)
+	queues = lists.Filter(queues, b.selectsQueue)
 	b.bar = terminal.NewBar("backup", liveBytes(queues, b.SkipHistory))
 	defer b.bar.Done()
 	if err := b.queues(ctx, queues, report); err != nil {
@@ -147,7 +146,7 @@ func (b *backupRun) run(ctx context.Context) (_ *Report, err error) {
 // queues copies the queues, so that a dead letter that moves meanwhile is in at least one copy, or it fails.
 func (b *backupRun) queues(ctx context.Context, queues []*adminclient.Resource, report *Report) error {
 	b.names = make(map[uint64]string)
-	b.skipped = newSkippedRoutes(b.Selection.Skip, b.wholeExchanges)
+	b.skipped = newSkippedRoutes(b.Selection, b.wholeExchanges)
 	for _, it := range queues {
 		b.graph.addQueue(it.Metadata.Name, it.Spec)
 		b.names[it.Metadata.UID] = it.Metadata.Name
@@ -448,12 +447,15 @@ func (c *queueCopy) read(ctx context.Context, request func() error) error {
 func (c *queueCopy) message(m client.Exported, body io.Reader) error {
 	before := c.bar.Bytes.Load()
 	m.Headers = c.dues.Resolve(m.Headers, m.Dead == "" && m.Delay == 0)
-	if err := c.writer.Message(m.Offset, m.Length, propertiesOf(&m), c.bar.Count(body)); err != nil {
+	if c.delayedBy != "" && c.skipped.leavesOut(c.delayedBy, m.Headers) {
+		if _, err := io.Copy(io.Discard, body); err != nil {
+			return err
+		}
+		c.bar.Bytes.Add(int64(m.Length))
+		c.leftOut = append(c.leftOut, m.Offset)
+	} else if err := c.writer.Message(m.Offset, m.Length, propertiesOf(&m), c.bar.Count(body)); err != nil {
 		c.bar.Bytes.Store(before)
 		return err
-	}
-	if c.delayedBy != "" && c.skipped.leavesOut(c.delayedBy, m.Headers) {
-		c.leftOut = append(c.leftOut, m.Offset)
 	}
 	c.from, c.dead = m.Offset+1, c.dead || m.Dead != ""
 	c.retry.progressed()

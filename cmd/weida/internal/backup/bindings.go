@@ -48,15 +48,12 @@ func (b *backupRun) exchange(ctx context.Context, it *adminclient.Resource, repo
 		r.Bindings = append(r.Bindings, archive.Binding(one.Binding))
 		b.graph.addBinding(r.Name, one.Binding)
 	}
-	if len(b.Selection.Skip) > 0 {
+	if !b.Selection.takesAll() {
 		whole := r
 		whole.Bindings = slices.Clone(r.Bindings)
 		b.wholeExchanges = append(b.wholeExchanges, whole)
 	}
-	all := len(r.Bindings)
-	selected := b.Selection.narrow(&r)
-	b.exchanges[r.Name] = selected && len(r.Bindings) == all
-	if !selected {
+	if !b.Selection.narrow(&r) {
 		return nil
 	}
 	report.add(Line{Kind: it.Kind, Name: r.Name, Result: "saved", Bindings: uint64(len(r.Bindings))})

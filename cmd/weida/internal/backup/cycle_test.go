@@ -21,6 +21,7 @@ import (
 	"weida/cmd/weida/internal/terminal"
 	"weida/fuzz/testbed/inprocess"
 	"weida/fuzz/testbed/virtual"
+	"weida/internal/lists"
 )
 
 func TestOnlyMovesAgainstTheOrderAreHeld(t *testing.T) {
@@ -121,7 +122,7 @@ func (c *testCluster) backUpSome(s Selection, meanwhile func()) (*archive.Backup
 	c.T.Cleanup(func() { c.Check(f.Close()) })
 	b := &backupRun{
 		api: c.api, client: c.client, bar: &terminal.Bar{}, Options: Options{Selection: s, Timeout: inprocess.Timeout},
-		graph: make(deadLetterGraph), exclusive: make(map[string]bool), exchanges: make(map[string]bool),
+		graph: make(deadLetterGraph), exclusive: make(map[string]bool),
 	}
 	b.writer, err = archive.NewWriter(f, archive.Header{ID: "test"})
 	c.Check(err)
@@ -131,7 +132,7 @@ func (c *testCluster) backUpSome(s Selection, meanwhile func()) (*archive.Backup
 	for _, it := range exchanges {
 		c.Check(b.exchange(c.Ctx, it, report))
 	}
-	queues = b.withoutUnselectedDelays(queues, report)
+	queues = lists.Filter(queues, b.selectsQueue)
 	meanwhile()
 	if err := errors.Join(b.queues(c.Ctx, queues, report), b.writer.Close()); err != nil {
 		return nil, nil, err

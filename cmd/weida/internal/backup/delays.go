@@ -28,42 +28,11 @@ func (b *backupRun) takesDelays(it *adminclient.Resource) bool {
 	return specOf[control.QueueSpec](it.Spec).Delays && !slices.Contains(b.Selection.Skip, it.Metadata.Name)
 }
 
-// withoutUnselectedDelays removes the queues of the delayed exchanges that --queue leaves out. It reports those that
-// may have messages for a selected queue.
-func (b *backupRun) withoutUnselectedDelays(queues []*adminclient.Resource, report *Report) []*adminclient.Resource {
-	selected := func(name string) bool {
-		return b.Selection.takes(archive.Resource{Kind: string(control.KindQueue), Name: name})
-	}
-	return slices.DeleteFunc(queues, func(it *adminclient.Resource) bool {
-		if b.selectsQueue(it) {
-			return false
-		}
-		concerned := slices.ContainsFunc(b.graph.targets(delayedExchange(it.Spec)), selected)
-		if concerned && (it.Live == nil || it.Live.Present() > 0) {
-			report.add(Line{Kind: it.Kind, Name: it.Metadata.Name, Result: "skipped", Notes: []string{
-				"its delayed messages are left out, because the file lacks a queue or a binding that they may reach; " +
-					"a backup of everything has them",
-			}})
-		}
-		return true
-	})
-}
-
-// selectsQueue reports whether the backup takes a queue. With --queue, it takes that of a delayed exchange by name, or
-// if the file has every way of its messages.
+// selectsQueue reports whether the backup takes a queue. With --queue, it also takes that of a delayed exchange which
+// leads to a selected queue.
 func (b *backupRun) selectsQueue(it *adminclient.Resource) bool {
-	if !b.takesDelays(it) || b.Selection.takes(resourceOf(it)) {
-		return b.Selection.takes(resourceOf(it))
-	}
-	from := delayedExchange(it.Spec)
-	if _, exists := b.exchanges[from.name]; !exists {
-		return false
-	}
-	_, exchanges := b.graph.ways(from)
-	return !slices.ContainsFunc(exchanges, func(name string) bool {
-		whole, exists := b.exchanges[name]
-		return exists && !whole
-	})
+	return b.Selection.takes(resourceOf(it)) ||
+		(b.takesDelays(it) && slices.ContainsFunc(b.graph.targets(delayedExchange(it.Spec)), b.Selection.takesQueue))
 }
 
 // delayedExchange returns the exchange whose messages wait in the queue with a spec.

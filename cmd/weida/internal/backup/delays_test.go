@@ -125,8 +125,7 @@ func TestRestoreWithoutATargetLeavesTheDelayedMessagesInTheFile(t *testing.T) {
 	})
 }
 
-// After a backup of some queues, a restore would drop the delayed messages that have lost their way.
-func TestBackupOfSomeQueuesTakesDelayedMessagesOnlyWithAllTheirWays(t *testing.T) {
+func TestBackupOfSomeQueuesTakesTheDelayedMessagesThatReachThem(t *testing.T) {
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		c := startTestCluster(t, 1)
@@ -149,15 +148,15 @@ func TestBackupOfSomeQueuesTakesDelayedMessagesOnlyWithAllTheirWays(t *testing.T
 		}
 		for _, one := range []struct {
 			selection Selection
-			want      string // the results of chain, direct and rest
+			want      string // the messages of chain, direct and rest
 		}{
-			{Selection{}, "saved saved saved"},
-			{Selection{Skip: []string{"other"}}, "saved saved saved"},
-			{Selection{Skip: []string{"b"}}, "saved saved saved"},
-			{Selection{Only: []string{"a"}}, "skipped skipped skipped"},
-			{Selection{Only: []string{"b"}}, "skipped skipped skipped"},
-			{Selection{Only: []string{"a", "b"}}, "skipped saved saved"},
-			{Selection{Only: []string{"a", routing.DelayQueue("chain")}}, "saved skipped skipped"},
+			{Selection{}, "1 1 1"},
+			{Selection{Skip: []string{"other"}}, "1 1 1"},
+			{Selection{Skip: []string{"b"}}, "1 1 1"},
+			{Selection{Only: []string{"a"}}, "1 1 1"},
+			{Selection{Only: []string{"b"}}, "1 1 0"},
+			{Selection{Only: []string{"a", "b"}}, "1 1 1"},
+			{Selection{Only: []string{"other", routing.DelayQueue("chain")}}, "1"},
 			{Selection{Only: []string{"other"}}, ""},
 		} {
 			_, report, err := c.backUpSome(one.selection, func() {})
@@ -166,13 +165,28 @@ func TestBackupOfSomeQueuesTakesDelayedMessagesOnlyWithAllTheirWays(t *testing.T
 			slices.SortFunc(report.Resources, func(a, b Line) int { return strings.Compare(a.Name, b.Name) })
 			for _, line := range report.Resources {
 				if routing.IsDelayQueue(line.Name) {
-					got = append(got, line.Result)
+					got = append(got, fmt.Sprint(line.Messages))
 				}
 			}
 			if strings.Join(got, " ") != one.want {
 				t.Errorf("%+v: the delayed messages are %q, want %s", one.selection, got, one.want)
 			}
 		}
+
+		// The file lacks the exchange chain, because that has no binding to b itself.
+		contents, _, err := c.backUpSome(Selection{Only: []string{"b"}}, func() {})
+		succeed(t, err)
+		succeed(t, new(restoreRun).choose(contents))
+		c = startTestCluster(t, 1)
+		c.Ctx = t.Context() // the delays outlast the usual deadline
+		c.restoreAll(contents)
+		time.Sleep(30 * time.Minute)
+		c.Change(control.Mutation{
+			Verb: control.Create, Kind: control.KindExchange, Name: "chain",
+			Exchange: &control.ExchangeSpec{Type: control.ExchangeFanout, Delayed: true},
+		})
+		c.Bind("chain", control.Binding{Exchange: "to-b"})
+		c.Until("both messages have arrived", func() bool { return c.Live("b").Ready == 2 })
 	})
 }
 
@@ -269,4 +283,33 @@ func TestSkippedQueueTakesOnlyItsOwnDelayedMessages(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestBackupOfOneQueueHasOnlyItsOwnDelayedMessages(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		c := startTestCluster(t, 1)
+		c.MakeQueue("named", control.QueueSpec{})
+		c.Change(control.Mutation{
+			Verb: control.Create, Kind: control.KindExchange, Name: "later", Exchange: &control.ExchangeSpec{Delayed: true},
+		})
+		unbound := control.Binding{Queue: "demo", Key: "unbound"}
+		c.Bind("later", control.Binding{Queue: "named", Key: "named"}, control.Binding{Queue: "demo", Key: "demo"}, unbound)
+		p, err := c.client.ExchangeProducer(c.Ctx, "later", client.ProducerOptions{})
+		succeed(t, err)
+		for _, key := range []string{"demo", "named", "unbound", "named", "demo"} {
+			delay := wire.Headers{{Key: "x-delay", Value: "10000"}}
+			c.Publish(p, client.Message{RoutingKey: key, Bytes: []byte(key), Headers: delay})
+		}
+		c.Unbind("later", unbound)
+		contents, _, err := c.backUpSome(Selection{Only: []string{"named"}}, func() {})
+		succeed(t, err)
+
+		c = startTestCluster(t, 1)
+		c.restoreAll(contents)
+		time.Sleep(15 * time.Second)
+		if got, loaded := c.Live("named").In, c.Live(routing.DelayQueue("later")).In; got != 2 || loaded != 2 {
+			t.Errorf("the queue has got %d of %d messages", got, loaded)
+		}
+	})
 }

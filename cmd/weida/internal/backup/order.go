@@ -89,27 +89,20 @@ func (g deadLetterGraph) lengths() func(queue string) int {
 }
 
 // targets returns the queues to which one move can take the dead letters that have reached a place.
-func (g deadLetterGraph) targets(from place) []string {
-	queues, _ := g.ways(from)
-	return queues
-}
-
-// ways is targets that also returns the exchanges on the way to them.
-func (g deadLetterGraph) ways(from place) (queues, exchanges []string) {
+func (g deadLetterGraph) targets(from place) (queues []string) {
 	seen := map[place]bool{from: true}
 	for pending := []place{from}; len(pending) > 0; pending = pending[1:] {
 		if pending[0].kind == control.KindQueue {
 			queues = append(queues, pending[0].name)
 			continue
 		}
-		exchanges = append(exchanges, pending[0].name)
 		for _, next := range g[pending[0]] {
 			if !seen[next] {
 				seen[next], pending = true, append(pending, next)
 			}
 		}
 	}
-	return queues, exchanges
+	return queues
 }
 
 // sortSourcesFirst puts each queue before those that get its dead letters, as far as cycles allow. A message that moves

@@ -18,16 +18,21 @@ type Selection struct{ Only, Skip []string }
 
 // takes reports whether a resource is selected. One that belongs to no queue is, unless only some queues are.
 func (s *Selection) takes(r archive.Resource) bool {
-	queue := r.Name
 	switch control.Kind(r.Kind) {
 	case control.KindQueue:
+		return s.takesQueue(r.Name)
 	case control.KindConnector:
-		queue = connectorQueue(r.Spec)
+		return s.takesQueue(connectorQueue(r.Spec))
 	default:
 		return len(s.Only) == 0
 	}
-	return (len(s.Only) == 0 || slices.Contains(s.Only, queue)) && !slices.Contains(s.Skip, queue)
 }
+
+func (s *Selection) takesQueue(name string) bool {
+	return (len(s.Only) == 0 || slices.Contains(s.Only, name)) && !slices.Contains(s.Skip, name)
+}
+
+func (s *Selection) takesAll() bool { return len(s.Only)+len(s.Skip) == 0 }
 
 // connectorQueue returns the queue that a connector's spec names, or "".
 func connectorQueue(spec json.RawMessage) string { return specOf[control.ConnectorSpec](spec).Queue }

@@ -127,7 +127,7 @@ func (r *restoreRun) choose(b *archive.Backup) error {
 	var names []string
 	queues, others := b.Queues, b.Resources
 	b.Queues, b.Resources = nil, nil
-	routes := newSkippedRoutes(r.Selection.Skip, others)
+	routes := newSkippedRoutes(r.Selection, others)
 	for _, q := range queues {
 		names = append(names, q.Name)
 		takes := r.Selection.takes(q.Resource)

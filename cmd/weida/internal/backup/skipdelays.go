@@ -10,16 +10,16 @@ import (
 	"weida/cmd/weida/internal/archive"
 )
 
-// skippedRoutes finds the delayed messages that are only for the queues of --skip-queue. After a restore, those would
-// take an alternate exchange, or reach a queue that was to be left alone.
+// skippedRoutes finds the delayed messages that are only for queues which a selection lacks. After a restore, those
+// would take an alternate exchange, or reach a queue that was to be left alone.
 type skippedRoutes struct {
-	skip  []string
-	table routing.Table
+	selection Selection
+	table     routing.Table
 }
 
 // newSkippedRoutes takes the exchanges among some resources, with all their bindings.
-func newSkippedRoutes(skip []string, resources []archive.Resource) *skippedRoutes {
-	s, ends := &skippedRoutes{skip: skip}, make(map[routing.End]uint64)
+func newSkippedRoutes(selection Selection, resources []archive.Resource) *skippedRoutes {
+	s, ends := &skippedRoutes{selection: selection}, make(map[routing.End]uint64)
 	end := func(name string, isExchange bool) routing.End {
 		e := routing.End{Name: name, Exchange: isExchange}
 		if ends[e] == 0 {
@@ -28,7 +28,7 @@ func newSkippedRoutes(skip []string, resources []archive.Resource) *skippedRoute
 		return routing.End{Name: name, Exchange: isExchange, UID: ends[e]}
 	}
 	for _, r := range resources {
-		if len(skip) > 0 && control.Kind(r.Kind) == control.KindExchange {
+		if !selection.takesAll() && control.Kind(r.Kind) == control.KindExchange {
 			spec := specOf[control.ExchangeSpec](r.Spec).WithDefaults()
 			s.table.AddExchange(r.Name, end(r.Name, true).UID, routing.Type(spec.Type))
 			s.table.Configure(end(r.Name, true).UID, spec.RoutingOptions())
@@ -47,7 +47,8 @@ func newSkippedRoutes(skip []string, resources []archive.Resource) *skippedRoute
 	return s
 }
 
-// leavesOut reports whether a message of a delayed exchange reaches queues, and all of them are skipped.
+// leavesOut reports whether a message of a delayed exchange reaches no selected queue. One without a route stays if the
+// exchange's own queue is selected.
 func (s *skippedRoutes) leavesOut(exchange string, h wire.Headers) bool {
 	uid, _ := s.table.Exchange(exchange)
 	headers := &properties.Table{Headers: h}
@@ -55,6 +56,10 @@ func (s *skippedRoutes) leavesOut(exchange string, h wire.Headers) bool {
 		Key: h.Get(wire.HeaderRoutingKey), FurtherKeys: routing.SplitKeys(h.Get(routing.HeaderFurtherKeys)),
 		Header: headers.Lookup, HeaderType: headers.Type,
 	})
-	isTaken := func(t routing.Target) bool { return !slices.Contains(s.skip, t.Name) }
-	return len(targets) > 0 && !slices.ContainsFunc(targets, isTaken)
+	selection := s.selection
+	if selection.takesQueue(routing.DelayQueue(exchange)) {
+		selection.Only = nil
+	}
+	isTaken := func(t routing.Target) bool { return selection.takesQueue(t.Name) }
+	return (len(targets) > 0 || len(selection.Only) > 0) && !slices.ContainsFunc(targets, isTaken)
 }
