@@ -30,7 +30,7 @@ const (
 	callMembers = 5
 	// callCommands carries a JSON array of commands. The reply is an array of commandReply in the same order.
 	callCommands = 6
-	// callExit carries a status.Exit in JSON. The reply is empty.
+	// callExit carries an exitNotice in JSON. The reply is empty.
 	callExit = 7
 )
 

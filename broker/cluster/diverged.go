@@ -58,10 +58,18 @@ func (d *divergedSet) find(group, replica uint64) (status.Divergence, bool) {
 	return lists.Lookup(d.list, func(x status.Divergence) bool { return x.Group == group && x.Replica == replica })
 }
 
-func (d *divergedSet) any() bool {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return len(d.list) > 0
+// recordedDiverged returns the queues that divergedFile names, each once.
+func (r *Replicas) recordedDiverged() (queues []*control.Queue) {
+	r.diverged.mu.Lock()
+	uids := lists.Map(r.diverged.list, func(d status.Divergence) uint64 { return d.Group })
+	r.diverged.mu.Unlock()
+	slices.Sort(uids)
+	for _, uid := range slices.Compact(uids) {
+		if k, exists := r.registry.QueueOf(uid); exists {
+			queues = append(queues, &k)
+		}
+	}
+	return queues
 }
 
 // add records a divergence durably.

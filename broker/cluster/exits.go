@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"maps"
@@ -20,7 +21,8 @@ import (
 )
 
 // A node that exits on purpose first tells its peers why, because only they can report it afterwards. A process that
-// runs on an old copy of the directory gets no link, so the code of its handshake tells them.
+// runs on an old copy of the directory gets no link, so the code of its handshake tells them. A crash leaves no time
+// for that, so a node tells its peers of its diverged replicas as soon as it has any.
 
 // exitsFile has the exits that the peers have announced, as JSON.
 const exitsFile = "exits"
@@ -30,26 +32,44 @@ const (
 	announceTimeout = 2 * time.Second
 	// divergedAnnouncedMax limits the replicas that an exit names.
 	divergedAnnouncedMax = 100
+	// divergedPoll is the time between two looks at the diverged replicas.
+	divergedPoll = 250 * time.Millisecond
 )
+
+// exitNotice is the request of callExit.
+type exitNotice struct {
+	status.Exit
+	// Complete says that the node follows the control leader. Any other node may have yet to find a diverged replica
+	// again, so its notice withdraws none.
+	Complete bool `json:"complete,omitempty"`
+}
+
+// noticeOf encodes an exitNotice. why is "" if the node goes on.
+func (m *Manager) noticeOf(why string, diverged []status.Divergence) []byte {
+	diverged = diverged[:min(len(diverged), divergedAnnouncedMax)]
+	r := m.Registry.Group().Status().Replication
+	notice, err := json.Marshal(exitNotice{
+		Exit:     status.Exit{Disk: m.self.disk, Why: why, Diverged: diverged},
+		Complete: r != nil && r.Leader.Node != 0 && r.Conflict == nil,
+	})
+	if err != nil {
+		panic("bug: cluster: " + err.Error())
+	}
+	return append([]byte{callExit}, notice...)
+}
 
 // announceExit tells the linked peers why this node is about to exit, also if ctx has ended.
 func (m *Manager) announceExit(ctx context.Context, why string) {
 	if m.Version() < feature.ExitNotices {
 		return
 	}
-	diverged := m.divergences()
-	request, err := json.Marshal(status.Exit{
-		Disk: m.self.disk, Why: why, Diverged: diverged[:min(len(diverged), divergedAnnouncedMax)],
-	})
-	if err != nil {
-		panic("bug: cluster: " + err.Error())
-	}
+	request := m.noticeOf(why, m.divergences())
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), announceTimeout)
 	defer cancel()
 	var calls sync.WaitGroup
 	for _, id := range m.Peers.others() {
 		// One peer is enough, because the status asks all.
-		calls.Go(func() { _, _ = m.Peers.links.Call(ctx, id, append([]byte{callExit}, request...)) })
+		calls.Go(func() { _, _ = m.Peers.links.Call(ctx, id, request) })
 	}
 	calls.Wait()
 }
@@ -58,18 +78,54 @@ func (m *Manager) divergences() []status.Divergence {
 	return m.Replicas.Divergences(lists.Map(m.Registry.Copy().Queues, func(k control.Queue) *control.Queue { return &k }))
 }
 
-// announceStop announces the exit after a failure of the whole disk, and an orderly stop with diverged replicas.
-func (m *Manager) announceStop(ctx context.Context) {
+// announceDiverged tells each peer of this node's diverged replicas when they change, and when its link comes up.
+func (m *Manager) announceDiverged(ctx context.Context) {
+	type told struct {
+		link    <-chan struct{}
+		request string
+	}
+	last := make(map[raftstore.NodeID]told)
+	for wait.Tick(ctx, divergedPoll) {
+		if m.Version() < feature.ExitNotices {
+			continue
+		}
+		request := m.noticeOf("", m.lastCopies())
+		for _, id := range m.Peers.others() {
+			now := told{m.Peers.states.down(id), string(request)}
+			if wait.Closed(now.link) || now == last[id] {
+				continue
+			}
+			call, cancel := context.WithTimeout(ctx, announceTimeout)
+			if _, err := m.Peers.links.Call(call, id, request); err == nil {
+				last[id] = now
+			}
+			cancel()
+		}
+	}
+}
+
+// lastCopies lists the replicas that a majority has contradicted. It visits all queues only if the control log has
+// diverged, because the reconciler then records none.
+func (m *Manager) lastCopies() (list []status.Divergence) {
+	if d, differs := m.Replicas.groupDivergence(m.Registry.Group()); differs && d.Against == 0 {
+		list = m.divergences()
+	} else {
+		list = m.Replicas.Divergences(m.Replicas.recordedDiverged())
+	}
+	return slices.DeleteFunc(list, func(d status.Divergence) bool { return d.Against != 0 })
+}
+
+// announceFailure announces the exit after a failure of the whole disk.
+func (m *Manager) announceFailure(ctx context.Context) {
 	host := m.Replicas.host
 	wait.For(ctx, host.Failed())
 	if err := host.Err(); err != nil {
 		m.announceExit(ctx, "its storage failed: "+err.Error()+"; repair that, and start the node again")
-	} else if m.DisplacedBy() == nil && m.Replicas.diverged.any() && len(m.divergences()) > 0 {
-		m.announceExit(ctx, "it was stopped, and has diverged replicas")
 	}
 }
 
-// peerExits has the peers that have exited on purpose, until their links come up again.
+// peerExits has the reasons of the peers that have exited on purpose, until their links come up again. It has their
+// diverged replicas until they withdraw them.
 type peerExits struct {
 	dir     datadir.Dir
 	writing slowlock.Mutex // held while the file is written, before mu
@@ -103,16 +159,40 @@ func (p *peerExits) load(dir datadir.Dir) error {
 
 // record serves callExit.
 func (p *peerExits) record(from raftstore.NodeID, request []byte) error {
-	var exit status.Exit
-	if err := json.Unmarshal(request, &exit); err != nil {
+	var notice exitNotice
+	if err := json.Unmarshal(request, &notice); err != nil {
 		return err
 	}
+	exit := notice.Exit
 	exit.Node = uint64(from)
-	p.dir.Log.Warn("another node exits", "node", exit.Node, "why", exit.Why)
+	if exit.Why != "" {
+		p.dir.Log.Warn("another node exits", "node", exit.Node, "why", exit.Why)
+	}
 	p.mu.Lock()
-	p.announced[exit.Node] = exit
+	old, known := p.announced[exit.Node]
+	exit.Why = cmp.Or(exit.Why, old.Why)
+	for _, d := range old.Diverged {
+		again := slices.ContainsFunc(exit.Diverged, func(x status.Divergence) bool { return x.Group == d.Group })
+		if !again && !notice.Complete && old.Disk == exit.Disk {
+			exit.Diverged = append(exit.Diverged, d)
+		}
+	}
+	kept := p.setLocked(exit)
 	p.mu.Unlock()
+	if !known && !kept {
+		return nil
+	}
 	return p.store()
+}
+
+// setLocked replaces what is known of a node. It returns false if the exit says nothing.
+func (p *peerExits) setLocked(exit status.Exit) (kept bool) {
+	if exit.Why == "" && len(exit.Diverged) == 0 {
+		delete(p.announced, exit.Node)
+		return false
+	}
+	p.announced[exit.Node] = exit
+	return true
 }
 
 func (p *peerExits) store() error {
@@ -137,8 +217,9 @@ func (p *peerExits) note(e peer.Event) {
 	} else if e.Kind == peer.Up || e.Kind == peer.Down {
 		delete(p.putBack, node)
 	}
-	if _, announced := p.announced[node]; announced && e.Kind == peer.Up {
-		delete(p.announced, node)
+	if exit := p.announced[node]; exit.Why != "" && e.Kind == peer.Up {
+		exit.Why = ""
+		p.setLocked(exit)
 		p.writes.Go(func() { _ = p.store() }) // after a restart, the next link removes it again
 	}
 }
@@ -154,7 +235,7 @@ func (m *Manager) PutBack() []uint64 {
 	return slices.Sorted(maps.Keys(p.putBack))
 }
 
-// Exits returns the peers that have exited on purpose.
+// Exits returns the peers that have exited on purpose, or have diverged replicas.
 func (m *Manager) Exits() []status.Exit {
 	if m.Peers == nil {
 		return nil

@@ -18,6 +18,7 @@ import (
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
 	"weida/fuzz/testbed/inprocess"
+	"weida/fuzz/testbed/relay"
 	"weida/fuzz/testbed/tier"
 	"weida/fuzz/testbed/virtual"
 )
@@ -26,6 +27,14 @@ import (
 // restored from a copy, and elects a leader with n3, which was down. It returns the directory of n1's replica.
 // With withControl, the same happens to the control log.
 func divergeN1(r *rig.Cluster, withControl bool) string {
+	r.T.Helper()
+	dir := outvoteN1(r, withControl, func() {})
+	r.Start(0)
+	return dir
+}
+
+// outvoteN1 is divergeN1 without the last start of n1. It calls last just before n1 and n2 stop.
+func outvoteN1(r *rig.Cluster, withControl bool, last func()) string {
 	r.T.Helper()
 	r.LedBy("q", 0)
 	r.Placed("q", rig.AllMade)
@@ -53,6 +62,7 @@ func divergeN1(r *rig.Cluster, withControl bool) string {
 	for i := 0; withControl && i < 5; i++ {
 		r.MakeExchange(fmt.Sprint("lost", i), control.ExchangeFanout)
 	}
+	last()
 	r.Stop(1) // first, so that n1 hands its leadership to nobody
 	r.Stop(0)
 	for _, g := range groups {
@@ -61,7 +71,6 @@ func divergeN1(r *rig.Cluster, withControl bool) string {
 	}
 	r.Start(1, 2)
 	publish("after", 3, 2)
-	r.Start(0)
 	return filepath.Join(r.Configs[0].Dir, group)
 }
 
@@ -176,4 +185,53 @@ func TestNodeWithTheLastCopyTellsItsPeersWhyItExits(t *testing.T) {
 			t.Errorf("after the replacement, the notices are %s", text)
 		}
 	})
+}
+
+const lossOfN1 = "at least 40 confirmed messages (offsets 5 to 44)"
+
+// The node says nothing at its end, as in a crash. With a diverged control log, that ends its second start.
+func TestLossStaysNamedAfterTheNodeWithTheLastCopyCrashes(t *testing.T) {
+	t.Parallel()
+	for name, withControl := range map[string]bool{"a queue": false, "the control log too": true} {
+		virtual.Run(t, name, func(t *testing.T) {
+			relayed := inprocess.Relay(inprocess.New(t, 3, inprocess.AdminPort))
+			relayed.StartAll()
+			r := &rig.Cluster{Cluster: relayed.Cluster}
+			r.AwaitNewestVersion()
+			dir := divergeN1(r, withControl)
+			time.Sleep(10 * time.Second)
+			r.Restart(0)
+			time.Sleep(time.Second)
+			relayed.Network.Set(relay.Faults{Cut: relay.Isolate(0, true)})
+			r.Stop(0)
+			relayed.Network.Set(relay.Faults{})
+			r.Stop(1, 2)
+			r.Start(1, 2)
+			replace := func() (int, string) {
+				time.Sleep(10 * time.Second)
+				body := fmt.Sprintf(`{"spec":{"fingerprint":"%v"}}`, r.Identity("new").Fingerprint())
+				return r.Request(1, "POST", "/v1/nodes/n1/replace", body)
+			}
+			if code, answer := replace(); code != http.StatusConflict || !strings.Contains(answer, "--force") {
+				t.Fatalf("the replacement gives %d %s", code, answer)
+			}
+			text := fmt.Sprintf("%+v", r.StatusOf(1))
+			if !strings.Contains(text, lossOfN1) || strings.Contains(text, "it has exited") ||
+				strings.Contains(text, "node replace") || strings.Contains(text, "changes of resources") != withControl {
+				t.Errorf("the status is %s", text)
+			}
+
+			r.Check(os.RemoveAll(dir))
+			if withControl {
+				r.Check(os.RemoveAll(filepath.Join(filepath.Dir(dir), "1")))
+			}
+			r.Start(0)
+			r.AwaitStatus(1, "new replicas", func(s status.ClusterStatus) bool { return s.Healthy })
+			time.Sleep(time.Second)
+			r.Stop(0)
+			if code, answer := replace(); code != http.StatusOK {
+				t.Errorf("without a diverged replica, the replacement gives %d %s", code, answer)
+			}
+		})
+	}
 }
