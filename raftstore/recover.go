@@ -40,6 +40,8 @@ func (r *Recovery) applies(past *pastMembership) bool {
 // LogReader reads a log on which no group runs yet.
 type LogReader struct {
 	Log *wal.Log
+	// Before, unless it is 0, makes Replay skip the entries from that index on.
+	Before Index
 	// Err is the first error of Lacks that does not prove a body to be gone. After it, Lacks returns false.
 	Err error
 }
@@ -80,7 +82,7 @@ func (c *LogReader) Replay(restore func(state []byte) error, apply func(Index, [
 		return err
 	}
 	return eachEntry(c.Log, from, func(e *segment.Entry) error {
-		if e.Type != segment.EntryNormal {
+		if e.Type != segment.EntryNormal || (c.Before != 0 && e.Index >= c.Before) {
 			return nil
 		}
 		items, err := ReadItems(e.Data)

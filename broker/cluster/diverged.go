@@ -10,6 +10,7 @@ import (
 	"weida/broker/api/status"
 	"weida/broker/control"
 	"weida/broker/internal/datadir"
+	"weida/broker/queue"
 	"weida/broker/queue/engine"
 	"weida/internal/lists"
 	"weida/raftstore"
@@ -30,8 +31,7 @@ type divergedSet struct {
 	mu   sync.Mutex
 	list []status.Divergence // guarded by mu
 
-	writing sync.Mutex
-	stored  int // guarded by writing; how many entries of list are in the file
+	writing sync.Mutex // held while the file is written, before mu
 }
 
 // load reads the file. A divergence that a damaged file no longer names is found again at the leader's next append.
@@ -48,7 +48,6 @@ func (d *divergedSet) load(dir datadir.Dir) error {
 		}
 		return dir.Write(divergedFile, []byte("[]"))
 	}
-	d.stored = len(d.list)
 	return nil
 }
 
@@ -72,20 +71,15 @@ func (r *Replicas) recordedDiverged() (queues []*control.Queue) {
 	return queues
 }
 
-// add records a divergence durably.
-func (d *divergedSet) add(x status.Divergence) error {
+// put records a divergence durably, in place of an earlier record of its replica.
+func (d *divergedSet) put(x status.Divergence) error {
 	d.writing.Lock()
 	defer d.writing.Unlock()
-	_, known := d.find(x.Group, x.Replica)
+	same := func(o status.Divergence) bool { return o.Group == x.Group && o.Replica == x.Replica }
 	d.mu.Lock()
-	if !known {
-		d.list = append(d.list, x)
-	}
+	d.list = append(slices.DeleteFunc(d.list, same), x)
 	list := slices.Clone(d.list)
 	d.mu.Unlock()
-	if d.stored == len(list) {
-		return nil
-	}
 	data, err := json.Marshal(list)
 	if err == nil {
 		err = d.dir.Write(divergedFile, data)
@@ -93,7 +87,6 @@ func (d *divergedSet) add(x status.Divergence) error {
 	if err != nil {
 		return fmt.Errorf("record the diverged replica: %w", err)
 	}
-	d.stored = len(list)
 	return nil
 }
 
@@ -198,13 +191,36 @@ func (r *Replicas) Diverged(k *control.Queue) error {
 	return nil
 }
 
-// closeDiverged records a divergence and then closes the replica, so that clients are sent to the others.
+// closeDiverged records a divergence and then closes the replica, so that clients are sent to the others. It then takes
+// the first lost offset from the log, because the leader may have forgotten it. q is nil if all that has been done.
 func (r *Replicas) closeDiverged(q *engine.Queue, d status.Divergence) error {
-	if err := r.diverged.add(d); err != nil {
+	if err := r.diverged.put(d); err != nil || q == nil {
 		return err
 	}
+	s := q.Group().Status().Replication
 	r.queues.close(q)
+	if s == nil || s.Conflict == nil || s.Conflict.State {
+		return nil
+	}
+	if shared, ok := r.countLog(d.Group, s.Conflict.Index); ok && shared.In < d.FromOffset {
+		d.FromOffset = shared.In
+		return r.diverged.put(d)
+	}
 	return nil
+}
+
+// countLog returns the counts of a closed replica after its entries before an index, or after all if that is 0. It does
+// not go back behind the snapshot.
+func (r *Replicas) countLog(group uint64, before raftstore.Index) (counts queue.Counts, ok bool) {
+	log, err := r.store.OpenLog(raftstore.GroupID(group))
+	if err == nil {
+		counts, _, err = engine.Preview(&raftstore.LogReader{Log: log, Before: before})
+		err = errors.Join(err, log.Close())
+	}
+	if err != nil {
+		r.dir.Log.Warn("cannot count the messages of a closed replica", "group", group, "err", err)
+	}
+	return counts, err == nil
 }
 
 // divergedError is the reconciler's error for a diverged replica. It is not marked Lost, so nothing replaces it.

@@ -104,14 +104,9 @@ func (m *Manager) announceDiverged(ctx context.Context) {
 	}
 }
 
-// lastCopies lists the replicas that a majority has contradicted. It visits all queues only if the control log has
-// diverged, because the reconciler then records none.
-func (m *Manager) lastCopies() (list []status.Divergence) {
-	if d, differs := m.Replicas.groupDivergence(m.Registry.Group()); differs && d.Against == 0 {
-		list = m.divergences()
-	} else {
-		list = m.Replicas.Divergences(m.Replicas.recordedDiverged())
-	}
+// lastCopies lists the replicas that a majority has contradicted. It does not visit all queues.
+func (m *Manager) lastCopies() []status.Divergence {
+	list := m.Replicas.Divergences(m.Replicas.recordedDiverged())
 	return slices.DeleteFunc(list, func(d status.Divergence) bool { return d.Against != 0 })
 }
 
@@ -233,6 +228,14 @@ func (m *Manager) PutBack() []uint64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return slices.Sorted(maps.Keys(p.putBack))
+}
+
+// PeerDiverged reports whether a peer has a diverged replica of a queue.
+func (m *Manager) PeerDiverged(uid uint64) bool {
+	return slices.ContainsFunc(m.Exits(), func(e status.Exit) bool {
+		return slices.Contains(m.Peers.others(), raftstore.NodeID(e.Node)) &&
+			slices.ContainsFunc(e.Diverged, func(d status.Divergence) bool { return d.Group == uid })
+	})
 }
 
 // Exits returns the peers that have exited on purpose, or have diverged replicas.

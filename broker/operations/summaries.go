@@ -197,6 +197,9 @@ func (o *Node) summarize(q *engine.Queue) *dormant.Summary {
 		raft.Store.LogBytes+raft.Store.PayloadBytes+raft.Store.LargeBytes > dormantBytesMax {
 		return nil
 	}
+	if o.cluster.PeerDiverged(k.Metadata.UID) {
+		return nil // the status needs the leader's terms if the diverged replica has a snapshot of the lost entries
+	}
 	state, replaceable := dormant.Replaceable(q, &k)
 	if !replaceable {
 		return nil

@@ -235,3 +235,42 @@ func TestLossStaysNamedAfterTheNodeWithTheLastCopyCrashes(t *testing.T) {
 		})
 	}
 }
+
+// Each wake of a dormant queue begins a term, and its leader remembers only the last few.
+func TestLossOfADormantQueueHasItsOffsets(t *testing.T) {
+	t.Parallel()
+	for _, wakes := range []int{0, 4} {
+		virtual.Run(t, fmt.Sprint(wakes, " wakes"), func(t *testing.T) {
+			r := rig.NewCluster(t, 3, inprocess.AdminPort, closesSoon)
+			r.AwaitNewestVersion()
+			outvoteN1(r, false, func() {})
+			rest := func() { r.Until("q is dormant", func() bool { return rig.ReplicaOf(r.Nodes[1], "q") == nil }) }
+			for range wakes {
+				time.Sleep(time.Minute)
+				rest()
+				c := r.Client(1)
+				k := r.Consumer(c, "q", client.ConsumerOptions{Limit: 1})
+				time.Sleep(time.Second)
+				k.Close()
+				c.Close()
+			}
+			wantLoss := func(when string) {
+				if text := fmt.Sprintf("%+v", r.StatusOf(1)); !strings.Contains(text, lossOfN1) {
+					t.Errorf("%s, the status is %s", when, text)
+				}
+			}
+			r.Start(0)
+			time.Sleep(10 * time.Second)
+			wantLoss("while n1 runs")
+			r.Stop(0)
+			time.Sleep(3 * time.Minute)
+			wantLoss("after a rest without n1")
+			if rig.ReplicaOf(r.Nodes[1], "q") == nil {
+				t.Error("q is dormant, and its brief reports have no terms")
+			}
+			r.Stop(2)
+			time.Sleep(10 * time.Second)
+			wantLoss("without a leader")
+		})
+	}
+}
