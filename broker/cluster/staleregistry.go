@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"weida/broker/control"
 	"weida/broker/endpoint/peer"
 	"weida/internal/host/wait"
 	"weida/raftstore"
@@ -56,11 +57,7 @@ func (m *Manager) queuesAtRisk() (text string) {
 		switch uid := k.Metadata.UID; {
 		case row == nil:
 		case conflict != nil && !conflict.State && uid >= uint64(conflict.Index): // a uid is the index of its entry
-			about := fmt.Sprintf("%q in groups/%d", k.Metadata.Name, uid)
-			if q := m.Queues.Of(&k); q != nil {
-				about += fmt.Sprintf(" with %d messages", q.Counts().Present())
-			}
-			forgotten = append(forgotten, about)
+			forgotten = append(forgotten, fmt.Sprintf("%q in groups/%d%s", k.Metadata.Name, uid, m.withMessages(&k)))
 		case row.Owner && conflict == nil:
 			single = append(single, fmt.Sprintf("%q", k.Metadata.Name))
 		}
@@ -74,4 +71,21 @@ func (m *Manager) queuesAtRisk() (text string) {
 			strings.Join(single, ", ")
 	}
 	return text
+}
+
+// withMessages says how many messages the replica of a forgotten queue has, or nothing if that is not known. No leader
+// will say which of its last entries are committed, so it closes the replica to count them in the log.
+func (m *Manager) withMessages(k *control.Queue) string {
+	if q := m.Queues.Of(k); q != nil {
+		if marks := q.Group().Status().Marks; marks.Applied == marks.Written {
+			return fmt.Sprintf(" with %d messages", q.Counts().Present())
+		}
+		m.Queues.close(q)
+	}
+	if exists, _ := m.c.Store.HasLog(raftstore.GroupID(k.Metadata.UID)); exists {
+		if counts, ok := m.Replicas.countLog(k.Metadata.UID, 0); ok {
+			return fmt.Sprintf(" with up to %d messages", counts.Present())
+		}
+	}
+	return ""
 }

@@ -274,3 +274,32 @@ func TestLossOfADormantQueueHasItsOffsets(t *testing.T) {
 		})
 	}
 }
+
+// After a crash, the replica of a forgotten queue never learns that its last entries are committed.
+func TestExitCountsTheUnappliedMessagesOfAForgottenQueue(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r := rig.NewCluster(t, 3, inprocess.AdminPort)
+		r.AwaitNewestVersion()
+		crashed := t.TempDir()
+		var dir string
+		outvoteN1(r, true, func() {
+			r.MakeQueue("new", control.QueueSpec{Replicas: 3})
+			c := r.Client()
+			defer c.Close()
+			r.PublishNumbered(r.Producer(c, "new", client.ProducerOptions{Want: wire.Replicated(2, wire.Flushed)}), 0, 7)
+			dir = r.GroupDir(0, "new")
+			rig.CopyDir(t, dir, crashed)
+		})
+		r.Check(os.RemoveAll(dir))
+		rig.CopyDir(t, crashed, dir)
+		r.Start(0)
+		r.Until("n1 leaves", func() bool { return r.Nodes[0].DisplacedBy() != nil })
+		r.Stop(0)
+		time.Sleep(10 * time.Second)
+		want := fmt.Sprintf(`"new" in groups/%s with up to 7 messages`, filepath.Base(dir))
+		if text := fmt.Sprint(r.StatusOf(1).Notices); !strings.Contains(text, want) {
+			t.Errorf("the notices are %s", text)
+		}
+	})
+}
