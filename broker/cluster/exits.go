@@ -110,12 +110,14 @@ func (m *Manager) lastCopies() []status.Divergence {
 	return slices.DeleteFunc(list, func(d status.Divergence) bool { return d.Against != 0 })
 }
 
-// announceFailure announces the exit after a failure of the whole disk.
-func (m *Manager) announceFailure(ctx context.Context) {
+// announceStop announces the exit after a failure of the whole disk, and an orderly stop with diverged replicas.
+func (m *Manager) announceStop(ctx context.Context) {
 	host := m.Replicas.host
 	wait.For(ctx, host.Failed())
 	if err := host.Err(); err != nil {
 		m.announceExit(ctx, "its storage failed: "+err.Error()+"; repair that, and start the node again")
+	} else if m.DisplacedBy() == nil && len(m.lastCopies()) > 0 {
+		m.announceExit(ctx, "it was stopped, and has diverged replicas")
 	}
 }
 

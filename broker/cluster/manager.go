@@ -325,7 +325,7 @@ func (m *Manager) Start(l *endpoint.Listener) {
 		m.tasks.run(m.bootstrap)
 		m.tasks.run(m.linker.run)
 		m.tasks.run(m.leaveIfStale)
-		m.tasks.run(m.announceFailure)
+		m.tasks.run(m.announceStop)
 		m.tasks.run(m.announceDiverged)
 		m.tasks.run(func(ctx context.Context) { m.members.run(ctx, m.Registry, &m.membership, m.Peers) })
 	}

@@ -31,7 +31,8 @@ func (c *Cluster) exitOf(n *control.Node) (found Exit) {
 			}
 			found.Why = cmp.Or(found.Why, e.Why)
 			if len(e.Diverged) > len(found.Diverged) {
-				found.Why, found.Diverged = cmp.Or(e.Why, found.Why), e.Diverged
+				found.Why = cmp.Or(e.Why, found.Why)
+				found.Diverged = e.Diverged
 			}
 		}
 	}
