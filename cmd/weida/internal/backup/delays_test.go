@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -178,7 +179,9 @@ func TestBackupOfSomeQueuesTakesTheDelayedMessagesThatReachThem(t *testing.T) {
 		succeed(t, err)
 		succeed(t, new(restoreRun).choose(contents))
 		c = startTestCluster(t, 1)
-		c.Ctx = t.Context() // the delays outlast the usual deadline
+		ctx, cancel := context.WithTimeout(t.Context(), time.Hour) // the delays outlast the usual deadline
+		defer cancel()
+		c.Ctx = ctx
 		c.restoreAll(contents)
 		time.Sleep(30 * time.Minute)
 		c.Change(control.Mutation{
@@ -186,7 +189,10 @@ func TestBackupOfSomeQueuesTakesTheDelayedMessagesThatReachThem(t *testing.T) {
 			Exchange: &control.ExchangeSpec{Type: control.ExchangeFanout, Delayed: true},
 		})
 		c.Bind("chain", control.Binding{Exchange: "to-b"})
-		c.Until("both messages have arrived", func() bool { return c.Live("b").Ready == 2 })
+		time.Sleep(time.Minute)
+		if n := c.Live("b").Ready; n != 2 {
+			t.Errorf("the queue has got %d messages", n)
+		}
 	})
 }
 
