@@ -35,8 +35,12 @@ func TestLookKeepsNoQueueOfADeadWorker(t *testing.T) {
 				time.Sleep(1500 * time.Millisecond)
 				look(r, r.channel(monitor))
 				time.Sleep(100 * time.Millisecond)
+				began := time.Now()
 				p.spread(round*jobKeys, (round+1)*jobKeys)
 				r.wantJobs(round*jobKeys, (round+1)*jobKeys, lives, hashWorker{})
+				if took := time.Since(began); took > time.Second {
+					t.Fatalf("the jobs have waited %v, as for a hand-over", took)
+				}
 			}
 			r.wantException(errorOf(declarePassive(r, monitor, "dies")), amqp091.NotFound, "dies")
 		})
