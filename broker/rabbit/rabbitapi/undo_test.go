@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -13,8 +14,10 @@ import (
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"weida/broker/api/adminclient"
+	"weida/broker/api/status"
 	"weida/broker/control"
 	"weida/fuzz/testbed/testseed"
+	"weida/fuzz/testbed/tier"
 )
 
 const retryPolicy = `PUT policies/%%2F/p {"pattern":"^retry$","definition":{"message-ttl":%d,` +
@@ -155,8 +158,11 @@ func (r rig) set(queue string, from, to settings, consent bool) bool {
 		spec := control.DefinitionSpec{Type: "policy", VirtualHost: "/", Name: queue, Value: value}
 		_, err = api.Apply(ctx, adminclient.NewManifest(control.KindDefinition, queue, spec), adminclient.ChangeOptions{})
 	}
-	if adminclient.HarmsOf(err) == nil {
+	harms := adminclient.HarmsOf(err)
+	if harms == nil {
 		r.Check(err)
+	} else if !slices.ContainsFunc(harms, func(h status.Harm) bool { return h.Kind != "policy" }) {
+		return r.set(queue, from, to, true) // that consent is only for later messages
 	}
 	time.Sleep(100 * time.Millisecond)
 	return err == nil
@@ -189,6 +195,8 @@ func (a app) ends(queue string) map[int]string {
 // Two queues get the same messages, and the settings of one are changed and set back. Each message that was published
 // under the first settings ends in both alike, unless it was present during a change that needed consent.
 func TestUndoneChangesCostNoMessage(t *testing.T) {
+	tier.Search(t)
+	t.Parallel()
 	for _, seed := range testseed.Range(t, 160) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			run(t, 1, func(r rig) { changeAndUndo(r, seed) })
