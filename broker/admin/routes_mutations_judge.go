@@ -42,7 +42,7 @@ func (s *resourceRoutes) judgeMutation(c *httpapi.Call, m control.Mutation, dry 
 	}
 	var notice string
 	if m.Queue != nil {
-		if notice, err = s.resolveQueue(c, &j.Mutation); err != nil {
+		if notice, err = s.resolveQueue(c, &j.Mutation, dry); err != nil {
 			return j, err
 		}
 	}
@@ -99,8 +99,9 @@ func timed(m control.Mutation) control.Mutation {
 	return m
 }
 
-// resolveQueue gives the mutation of a queue its replicas, and makes it depend on the version that is judged.
-func (s *resourceRoutes) resolveQueue(c *httpapi.Call, m *control.Mutation) (notice string, _ error) {
+// resolveQueue gives the mutation of a queue its replicas, and makes it depend on the version that is judged. A request
+// with a version writes back the spec that it has read, and a dry run compares only specs. Neither states replicas.
+func (s *resourceRoutes) resolveQueue(c *httpapi.Call, m *control.Mutation, dry bool) (notice string, _ error) {
 	if m.Queue.Replicas == 0 {
 		if err := s.node.AwaitNodes(c.Context()); err != nil { // before that, the queue would get one replica
 			return "", notAnswered(err)
@@ -109,8 +110,8 @@ func (s *resourceRoutes) resolveQueue(c *httpapi.Call, m *control.Mutation) (not
 	s.node.ReadState(func(state *control.State) {
 		if m.Queue.Replicas == 0 {
 			notice = state.ResolveReplicas(m)
-		} else if m.Expected != nil || isInProcess(c) { // it writes back the spec that it has read
-			state.KeepWantedReplicas(m)
+		} else if m.Expected == nil && !isInProcess(c) && !dry {
+			state.StateReplicas(m)
 		}
 		keepPriorityLevels(state, m)
 		if m.Verb == control.Apply && m.Expected == nil && !isInProcess(c) && state.Version() > 0 {

@@ -79,13 +79,16 @@ func (s *State) mutateValid(m *Mutation) Result {
 	if marks {
 		o.queue.Spec.markInherited()
 	}
-	statesReplicas := o.queue != nil && o.queue.taken().WantedReplicas != 0 && (taken == nil || taken.WantedReplicas == 0)
-	if !specChanged && setBy == o.status.SetBy && !statesReplicas {
+	if !specChanged && setBy == o.status.SetBy {
 		s.addSetter(o, m.By)
-		if marks {
+		statesReplicas := o.queue != nil && m.WantedReplicas != 0 && o.queue.taken().WantedReplicas != 0
+		if statesReplicas {
+			o.status.Defaults = o.status.Defaults.wanting(0)
+		}
+		if marks || statesReplicas {
 			s.history.bumpVersion(o)
 		}
-		return o.result(marks, nil)
+		return o.result(marks || statesReplicas, nil)
 	}
 	o.status.SetBy, o.status.Defaults = setBy, taken
 	s.history.bumpVersion(o)

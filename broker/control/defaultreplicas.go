@@ -27,7 +27,7 @@ func (s *State) ResolveReplicas(m *Mutation) (notice string) {
 	m.Queue = new(*m.Queue)
 	if q := s.queues[m.Name]; q != nil {
 		m.Queue.Replicas = q.Spec.Replicas
-		s.KeepWantedReplicas(m)
+		m.WantedReplicas = 0
 		return ""
 	}
 	m.Queue.Replicas, m.WantedReplicas, notice = s.newReplicas(m)
@@ -180,16 +180,17 @@ func (m *Mutation) wantedAfter(old *Queue) int {
 		return m.Defaults.Restored.WantedReplicas
 	case old == nil && m.WantedReplicas > spec.Replicas:
 		return m.WantedReplicas
-	case old != nil && old.Spec.Replicas == spec.Replicas && m.WantedReplicas != 0:
+	case old != nil && old.Spec.Replicas == spec.Replicas && m.WantedReplicas == 0:
 		return old.taken().WantedReplicas
 	}
 	return 0
 }
 
-// KeepWantedReplicas lets the mutation of a queue state nothing about its replicas, unless it has another number.
-func (s *State) KeepWantedReplicas(m *Mutation) {
-	if q := s.queues[m.Name]; q != nil {
-		m.WantedReplicas = q.taken().WantedReplicas
+// StateReplicas makes the mutation of a queue end its wish for more replicas than the spec has. Without that, a
+// mutation only writes back the number that it has read.
+func (s *State) StateReplicas(m *Mutation) {
+	if q := s.queues[m.Name]; q != nil && q.taken().WantedReplicas != 0 {
+		m.WantedReplicas = m.Queue.Replicas
 	}
 }
 

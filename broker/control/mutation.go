@@ -75,7 +75,8 @@ type Mutation struct {
 	Definition *DefinitionSpec `json:"definition,omitempty"`
 	// Revoked goes with the verb Remember. It needs cluster version 12.
 	Revoked []Revocation `json:"revoked,omitempty"`
-	// WantedReplicas is the TakenDefaults.WantedReplicas of a queue; see ResolveReplicas. It needs cluster version 13.
+	// WantedReplicas is how many replicas a queue is meant to have; see ResolveReplicas and StateReplicas. With 0, an
+	// existing queue wants as many as before. It needs cluster version 13.
 	WantedReplicas int `json:"wantedReplicas,omitempty"`
 }
 

@@ -290,7 +290,7 @@ func (s *State) admitDeadLetters(m *Mutation, taken *TakenDefaults) *Error {
 // takenAfter returns the Status.Defaults of a queue after an exact apply. A value that changes, or that a policy
 // has too, no longer follows the defaults.
 func (q *Queue) takenAfter(spec *QueueSpec) *TakenDefaults {
-	t, ofPolicies := q.Status.Defaults.clone(), spec.pathsOfPolicies()
+	t, ofPolicies := q.Status.Defaults.wanting(0), spec.pathsOfPolicies()
 	for _, one := range settings {
 		if t == nil || (one.same(&q.Spec, spec) && (!one.in(ofPolicies) || one.in(t.Kept))) {
 			continue

@@ -69,6 +69,7 @@ func TestManifestLiftsNoPolicy(t *testing.T) {
 		r.putPolicy("p", `{"max-length":5}`)
 		r.applyManifest(control.KindQueue, "q", control.QueueSpec{})
 		exported := r.queueNamed("q").Spec
+		exported.Replicas = 0 // as an export of a single node has it
 		r.putPolicy("p", `{"max-length":500}`)
 		r.ask("root", `POST exchanges/%2F/amq.default/publish {"routing_key":"q","payload":"","properties":{},`+
 			`"payload_encoding":"string"}`).has(200)
