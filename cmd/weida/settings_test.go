@@ -14,7 +14,7 @@ func TestSettingsOfANodeFileHoldOrAreNamed(t *testing.T) {
 	s := newSite(t)
 	s.run(0, "", "init --out c n1="+s.address())
 	s.write("c/n1/node.yaml", s.text("c/n1/node.yaml")+
-		"logFormat: json\nrabbitmqAPI: true\nscrub: {every: -1s}\n---\na: 1\n")
+		"logFormat: json\nrabbitmqAPI: true\nscrub: {every: -1s}\n")
 	n := s.serve("c/n1", "")
 	s.awaitNewestVersion()
 	s.run(0, "another node has: rabbitmqAPI, scrub.every and logFormat;", "node add --out more n2="+s.address())
