@@ -189,8 +189,9 @@
 // index by offset would cost several times as much, and a snapshot would have to copy it.
 //
 // The time to live of a queue needs no entry per message. Publish times rise with the offset, so only the lowest
-// waiting message can be the next to expire. A queue keeps at most 4,096 publish times. Beyond that it merges
-// neighbours into the later one, so a message expires late by about 1 % of its age at most, and never early.
+// waiting message can be the next to expire, or the lowest of each span of spared. A queue keeps at most 4,096 publish
+// times. Beyond that it merges neighbours into the later one, so a message expires late by about 1 % of its age at
+// most, and never early.
 //
 // # A consumer that timed out gets only first attempts
 //
