@@ -75,6 +75,9 @@ func (s *resourceRoutes) readMutations(c *httpapi.Call) ([]control.Mutation, err
 	if err := httpapi.Unmarshal(body, &manifests); err != nil {
 		return nil, err
 	}
+	if manifests.Items == nil {
+		return nil, httpapi.Bad("the body has no list items")
+	}
 	list := make([]control.Mutation, len(manifests.Items))
 	for i, text := range manifests.Items {
 		var head struct{ Kind control.Kind }

@@ -2,6 +2,7 @@ package adminclient
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -98,7 +99,7 @@ func (c *Client) ReviewDeletions(ctx context.Context, names []string) ([]status.
 }
 
 func (c *Client) reviewAll(ctx context.Context, all []*Manifest, query url.Values) ([]status.Review, error) {
-	var body status.Manifests
+	body := status.Manifests{Items: []json.RawMessage{}}
 	for _, m := range all {
 		text, err := m.body()
 		if err != nil {
