@@ -319,3 +319,29 @@ func TestBackupOfOneQueueHasOnlyItsOwnDelayedMessages(t *testing.T) {
 		}
 	})
 }
+
+func TestPartialRestoreRepeatsNoDelayedMessageForAnotherQueue(t *testing.T) {
+	t.Parallel()
+	for key, refused := range map[string]bool{"both": true, "named": false} {
+		virtual.Run(t, key, func(t *testing.T) {
+			c := startTestCluster(t, 1)
+			c.MakeQueue("named", control.QueueSpec{})
+			c.Change(control.Mutation{
+				Verb: control.Create, Kind: control.KindExchange, Name: "later", Exchange: &control.ExchangeSpec{Delayed: true},
+			})
+			c.Bind("later", control.Binding{Queue: "named", Key: key}, control.Binding{Queue: "demo", Key: "both"})
+			p, err := c.client.ExchangeProducer(c.Ctx, "later", client.ProducerOptions{})
+			succeed(t, err)
+			c.Publish(p, client.Message{RoutingKey: key, Headers: wire.Headers{{Key: "x-delay", Value: "10000"}}})
+			contents, _, err := c.backUpSome(Selection{Only: []string{"named"}}, func() {})
+			succeed(t, err)
+			time.Sleep(15 * time.Second)
+			c.Change(control.Mutation{Verb: control.Delete, Kind: control.KindQueue, Name: "named", Drain: new(control.Duration)})
+			c.AwaitGone("named")
+			_, err = c.planOf(contents)
+			if (err != nil) != refused || (refused && !strings.Contains(err.Error(), "also reach queue/demo")) {
+				t.Errorf("the plan ends with %v", err)
+			}
+		})
+	}
+}

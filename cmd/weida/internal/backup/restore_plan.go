@@ -131,6 +131,9 @@ func (r *restoreRun) plan(ctx context.Context, b *archive.Backup) ([]*restoreSte
 	var obstacles []error
 	for _, s := range steps {
 		err := p.check(ctx, s)
+		if err == nil && s.delays() && s.left() > 0 {
+			err = p.checkRepeats(ctx, s, b)
+		}
 		if err != nil && (ctx.Err() != nil || exit.Status(err) == exit.Unreachable) {
 			return nil, s.failed(err)
 		}

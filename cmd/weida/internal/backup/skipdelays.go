@@ -1,8 +1,12 @@
 package backup
 
 import (
+	"context"
+	"fmt"
 	"slices"
 
+	"weida/broker/api/adminclient"
+	"weida/broker/api/wording"
 	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/broker/wire/amqp/properties"
@@ -28,7 +32,7 @@ func newSkippedRoutes(selection Selection, resources []archive.Resource) *skippe
 		return routing.End{Name: name, Exchange: isExchange, UID: ends[e]}
 	}
 	for _, r := range resources {
-		if !selection.takesAll() && control.Kind(r.Kind) == control.KindExchange {
+		if control.Kind(r.Kind) == control.KindExchange {
 			spec := specOf[control.ExchangeSpec](r.Spec).WithDefaults()
 			s.table.AddExchange(r.Name, end(r.Name, true).UID, routing.Type(spec.Type))
 			s.table.Configure(end(r.Name, true).UID, spec.RoutingOptions())
@@ -47,19 +51,62 @@ func newSkippedRoutes(selection Selection, resources []archive.Resource) *skippe
 	return s
 }
 
-// leavesOut reports whether a message of a delayed exchange reaches no selected queue. One without a route stays if the
-// exchange's own queue is selected.
-func (s *skippedRoutes) leavesOut(exchange string, h wire.Headers) bool {
+// targets returns the queues that a message of a delayed exchange reaches.
+func (s *skippedRoutes) targets(exchange string, h wire.Headers) []routing.Target {
 	uid, _ := s.table.Exchange(exchange)
 	headers := &properties.Table{Headers: h}
 	targets, _ := s.table.RouteMessage(nil, uid, &routing.Message{ // a route that fails reaches no queue
 		Key: h.Get(wire.HeaderRoutingKey), FurtherKeys: routing.SplitKeys(h.Get(routing.HeaderFurtherKeys)),
 		Header: headers.Lookup, HeaderType: headers.Type,
 	})
+	return targets
+}
+
+// leavesOut reports whether a message of a delayed exchange reaches no selected queue. One without a route stays if the
+// exchange's own queue is selected.
+func (s *skippedRoutes) leavesOut(exchange string, h wire.Headers) bool {
+	targets := s.targets(exchange, h)
 	selection := s.selection
 	if selection.takesQueue(routing.DelayQueue(exchange)) {
 		selection.Only = nil
 	}
 	isTaken := func(t routing.Target) bool { return selection.takesQueue(t.Name) }
 	return (len(targets) > 0 || len(selection.Only) > 0) && !slices.ContainsFunc(targets, isTaken)
+}
+
+// checkRepeats refuses delayed messages that the cluster would also route to a queue which the restore leaves out, and
+// which is older than the backup. That queue may have had them already.
+func (p *restorePlanner) checkRepeats(ctx context.Context, s *restoreStep, b *archive.Backup) error {
+	var exchanges []archive.Resource
+	for _, it := range p.existing {
+		if it.Kind != control.KindExchange {
+			continue
+		}
+		bindings, err := p.api.Bindings(ctx, it.Metadata.Name, adminclient.ListOptions{})
+		if err != nil && !adminclient.HasCode(err, wire.NoSuchResource) {
+			return err
+		}
+		r := resourceOf(it)
+		for _, one := range bindings {
+			r.Bindings = append(r.Bindings, archive.Binding(one.Binding))
+		}
+		exchanges = append(exchanges, r)
+	}
+	routes, exchange := newSkippedRoutes(Selection{}, exchanges), delayedExchange(s.queue.Spec).name
+	for m, err := range s.queue.All() {
+		if err != nil {
+			return err
+		}
+		for _, t := range routes.targets(exchange, m.Headers) {
+			_, restored := p.filled[t.Name]
+			it := p.existing[wording.Resource(control.KindQueue, t.Name)]
+			if !restored && it != nil && it.Metadata.CreationTimestamp/1000 <= b.Created.Unix() &&
+				!specOf[control.QueueSpec](it.Spec).IsExclusive() {
+				return fmt.Errorf("its messages would also reach %s, which is not restored and may have had them; unbind "+
+					"that queue until they are due, or leave them out with --skip-queue %s",
+					wording.Resource(it.Kind, t.Name), wording.ShellQuote(s.queue.Name))
+			}
+		}
+	}
+	return nil
 }
