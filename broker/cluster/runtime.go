@@ -58,6 +58,7 @@ func (rt *reconcilerRuntime) Ensure(k control.Queue) (bool, error) {
 		})
 	}
 	if configure, adopted := q.SetSpec(k.Spec, deleting); !adopted {
+		configure.Spares = configure.TTLByPublish && q.Policy().SparesPresent && k.HasDefaultTTL()
 		return false, rt.jobs.start(uid, func(ctx context.Context) error { return rt.configure(ctx, q, &k, configure) })
 	}
 	markReady(q, &k)

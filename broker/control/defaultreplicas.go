@@ -53,9 +53,9 @@ func (s *State) newReplicas(m *Mutation) (replicas, wanted int, notice string) {
 	case pins > 1:
 		return max(pins, ReplicasDefault), 0, ""
 	case pins == 1 && nodes < ReplicasDefault:
-		return 1, 0, ""
+		return 1, ReplicasDefault, ""
 	case pins == 1:
-		return 1, 0, fmt.Sprintf(one, "it is pinned to one node")
+		return 1, ReplicasDefault, fmt.Sprintf(one, "it is pinned to one node")
 	case nodes >= ReplicasDefault && target.limitsSources() && target.Spec.Replicas == 1:
 		return 1, ReplicasDefault, fmt.Sprintf(one, fmt.Sprintf("its dead-letter queue %q has", target.Metadata.Name))
 	}
@@ -99,12 +99,21 @@ func (t *nodeTable) forNewQueue() int {
 	return max(min(staying, 2*t.placeable()-1), 0)
 }
 
-// growQueues gives queues the wanted replicas for which an entry has made room. nodes is placeable before the entry.
+// sizes returns what growQueues compares before and after a command: the nodes, and the replicas of a changed queue.
+func (s *State) sizes(c Command) (nodes, replicas int) {
+	if c.Mutation != nil && c.Mutation.Queue != nil && s.queues[c.Mutation.Name] != nil {
+		replicas = s.queues[c.Mutation.Name].Spec.Replicas
+	}
+	return s.nodes.placeable(), replicas
+}
+
+// growQueues gives queues the wanted replicas for which an entry has made room. It takes the sizes before the entry.
 // A new queue waits for a dead-letter queue that is missing, because a restore may create that with fewer replicas.
-func (s *State) growQueues(c Command, nodes int, res *Result) {
+func (s *State) growQueues(c Command, nodes, replicas int, res *Result) {
 	var candidates []*Queue
+	nodesNow, replicasNow := s.sizes(c)
 	switch q := res.Queue; {
-	case s.nodes.placeable() > nodes:
+	case nodesNow > nodes || (replicas > 0 && replicasNow > replicas):
 		candidates = s.ordered
 	case !res.Changed || c.Mutation == nil || q == nil:
 	case q.Metadata.UID == s.version && q.Spec.Delivery.DeadLetterQueue != "" &&
@@ -120,7 +129,7 @@ func (s *State) growQueues(c Command, nodes int, res *Result) {
 	}
 }
 
-// withSources returns a queue, and those whose dead letters can reach it, in a fixed order.
+// withSources returns a queue, and those that have it in their chain of dead-letter queues, in a fixed order.
 func (s *State) withSources(name string) []*Queue {
 	list := []*Queue{s.queues[name]}
 	for i := 0; i < len(list); i++ {
@@ -134,26 +143,36 @@ func (s *State) withSources(name string) []*Queue {
 }
 
 // replicasAlone returns the replicas that a queue can have now, apart from its dead-letter queue. A queue that is
-// being restored keeps the spec that the restore expects.
+// being restored keeps the spec that the restore expects, and one that is pinned to a single node stays there.
 func (s *State) replicasAlone(q *Queue) int {
 	t := q.Status.Defaults
 	if t == nil || t.WantedReplicas <= q.Spec.Replicas || q.Metadata.DeletionTimestamp != 0 || q.Spec.Restoring ||
-		q.Spec.Lifetime == LoadingLifetime {
+		q.Spec.Lifetime == LoadingLifetime || len(q.Spec.Placement.Nodes) == 1 {
 		return q.Spec.Replicas
 	}
 	return max(q.Spec.Replicas, fitReplicas(t.WantedReplicas, s.nodes.placeable()))
 }
 
-// replicasWithRoute limits replicasAlone to what the chain of dead-letter queues can have.
+// replicasWithRoute limits replicasAlone to what the queues can have that the dead letters of a queue may reach.
 func (s *State) replicasWithRoute(q *Queue) int {
 	replicas := s.replicasAlone(q)
-	for chain := []*Queue{q}; replicas > q.Spec.Replicas; {
-		target := s.queues[chain[len(chain)-1].Spec.Delivery.DeadLetterQueue]
-		if !target.limitsSources() || target.Spec.Replicas >= replicas || slices.Contains(chain, target) {
-			break
+	if replicas == q.Spec.Replicas {
+		return replicas
+	}
+	wanted, seen := replicas, map[*Queue]bool{q: true}
+	for pending := []*Queue{q}; len(pending) > 0; pending = pending[1:] {
+		route := &pending[0].Spec.Delivery
+		targets := []*Queue{s.queues[route.DeadLetterQueue]}
+		for uid := range s.exchanges.reachedBy(route.exchangeRoute()) {
+			targets = append(targets, s.objectOf(uid).queue)
 		}
-		replicas = min(replicas, s.replicasAlone(target))
-		chain = append(chain, target)
+		for _, target := range targets {
+			if target.limitsSources() && target.Spec.Replicas < wanted && !seen[target] {
+				seen[target] = true
+				replicas = min(replicas, s.replicasAlone(target))
+				pending = append(pending, target)
+			}
+		}
 	}
 	return replicas
 }
@@ -175,7 +194,6 @@ func (s *State) grow(q *Queue, replicas int) {
 func (m *Mutation) wantedAfter(old *Queue) int {
 	spec := m.Queue.WithDefaults()
 	switch {
-	case len(spec.Placement.Nodes) == 1:
 	case old == nil && m.Defaults != nil && m.Defaults.Restored != nil:
 		return m.Defaults.Restored.WantedReplicas
 	case old == nil && m.WantedReplicas > spec.Replicas:

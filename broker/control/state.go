@@ -163,9 +163,9 @@ func (s *State) Apply(index uint64, c Command) Result {
 		panic(fmt.Sprintf("bug: control: entry %d applied after %d", index, s.version))
 	}
 	s.version, s.history.index = index, index
-	nodes := s.nodes.placeable()
+	nodes, replicas := s.sizes(c)
 	res := s.apply(c)
-	s.growQueues(c, nodes, &res)
+	s.growQueues(c, nodes, replicas, &res)
 	s.endEntry()
 	return res
 }

@@ -52,6 +52,12 @@ func (t *TakenDefaults) clone() *TakenDefaults {
 
 func (q *Queue) taken() TakenDefaults { return *cmp.Or(q.Status.Defaults, new(TakenDefaults)) }
 
+// HasDefaultTTL reports whether the queue has a time to live from its defaults, perhaps beneath that of a policy. The
+// end of such a policy spares the present messages, because nobody has named the lower time.
+func (q *Queue) HasDefaultTTL() bool {
+	return slices.ContainsFunc(q.taken().Fields, func(path string) bool { return strings.HasPrefix(path, "delivery.ttl") })
+}
+
 // OwnSpec returns the queue's spec without the values that it has from defaults. It keeps the replicas.
 func (q *Queue) OwnSpec() QueueSpec {
 	spec, taken := q.Spec, q.taken().Fields

@@ -44,6 +44,9 @@ func (l ledQueue) pause(ctx context.Context, r status.PauseRequest) (a status.Pa
 		return a, &wire.Error{Code: wire.Unsafe, Detail: "A node's reply queue carries the replies of all its " +
 			"connections, so it cannot be paused; close the connection instead"}
 	}
+	if err := l.q.CheckOwner(); err != nil && !r.Resume {
+		return a, err
+	}
 	a = status.PauseResponse{Queue: l.q.Name(), Notes: []string{}, DryRun: r.DryRun}
 	c := queue.Command{Kind: queue.Resume}
 	if !r.Resume {

@@ -122,6 +122,8 @@ type Command struct {
 	IfEmpty, IfUnused bool
 	// TTLByPublish, of a SetPolicy, lets messages keep the time to live of their publish for good; see spared.
 	TTLByPublish bool
+	// Spares, with TTLByPublish, applies the policy as if it had SparesPresent.
+	Spares bool
 	// Declares, of a Keep, says that a consumer may follow. A queue that has none is not abandoned until one has come.
 	Declares bool
 	// KeepsActive, of an Attach, does not let its priority displace the single active consumer.

@@ -72,19 +72,19 @@ func (x spared) endOf(offset uint64) uint64 {
 
 // spare is called before a policy replaces the present one. Without expiries.byPublish, which older entries lack, only
 // a lower time to live begins a span, and the earlier spans take the time that it replaces.
-func (s *State) spare(p *Policy) {
+func (s *State) spare(ttl uint64, spares bool) {
 	e, before := &s.expiries, cmp.Or(s.policy.TTL, math.MaxUint64)
-	lowers := p.TTL != 0 && p.TTL < before
+	lowers := ttl != 0 && ttl < before
 	least := before
 	if e.byPublish {
 		least = 0
 	}
-	if !lowers && (!e.byPublish || p.TTL == s.policy.TTL) {
+	if !lowers && (!e.byPublish || ttl == s.policy.TTL) {
 		return
 	}
 	lowest, _, hasMessages := s.backlog.present.next(0)
 	var kept spared
-	if hasMessages && (p.SparesPresent || !lowers) {
+	if hasMessages && (spares || !lowers) {
 		for _, span := range e.spared {
 			if span.end > lowest {
 				kept = kept.upTo(span.end, max(span.ttl, least))

@@ -75,6 +75,7 @@ const (
 	tagTTLByPublish extension.Tag = 96 // of SetPolicy
 	tagIfEmpty      extension.Tag = 97 // of EndUnused
 	tagIfUnused     extension.Tag = 98 // of EndUnused
+	tagSpares       extension.Tag = 99 // of SetPolicy
 )
 
 // ClusterVersion returns the lowest cluster version at which the command may be written.
@@ -260,6 +261,7 @@ func (c *Command) appendExtensions(dst []byte) []byte {
 	flag(tagTTLByPublish, c.TTLByPublish)
 	flag(tagIfEmpty, c.IfEmpty)
 	flag(tagIfUnused, c.IfUnused)
+	flag(tagSpares, c.Spares)
 	return w.Finish()
 }
 
@@ -399,6 +401,9 @@ func (c *Command) decodeExtensions(d *decoder) {
 		case tagTTLByPublish:
 			c.TTLByPublish = value.Uint() == 1
 			valid = c.TTLByPublish && c.Kind == SetPolicy
+		case tagSpares:
+			c.Spares = value.Uint() == 1
+			valid = c.Spares && c.TTLByPublish
 		case tagIfEmpty:
 			c.IfEmpty = value.Uint() == 1
 			valid = c.IfEmpty && c.Kind == EndUnused && !c.AtOnce

@@ -92,9 +92,10 @@ func (s *State) Abandoned() bool {
 		!s.pause.active()
 }
 
-// Ownerless reports whether an auto-delete queue has lost its last consumer, and no client has declared it since.
+// Ownerless reports whether an auto-delete queue has lost its last consumer. It is false while the queue is paused,
+// and if a client has declared the queue since.
 func (s *State) Ownerless() bool {
-	return s.lifetime.consumed && !s.lifetime.redeclared && s.subs.consumers == 0
+	return s.lifetime.consumed && !s.lifetime.redeclared && s.subs.consumers == 0 && !s.pause.active()
 }
 
 // endIf ends a queue that meets the conditions of a deletion.

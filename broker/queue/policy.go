@@ -66,11 +66,11 @@ func (s *State) Policy() Policy { return s.policy }
 // setPolicy replaces the policy. Present messages are judged by it from now on: the time to live counts from their
 // publish, and MaxAttempts applies at their next failure. Delays and deadlines that have begun stay as they are. An
 // open delivery without a deadline gets the whole ack timeout.
-func (s *State) setPolicy(p Policy) {
+func (s *State) setPolicy(p Policy, spares bool) {
 	if s.policy.TTL == 0 && p.TTL != 0 {
 		s.expiries.ttlSince = s.clock.now
 	}
-	s.spare(&p)
+	s.spare(p.TTL, spares || p.SparesPresent)
 	before := s.policy
 	s.policy = p
 	s.backlog.readyBytes = readyBytes{}

@@ -107,7 +107,7 @@ func (s *State) Apply(c Command, out []Effect) []Effect {
 		out = s.cutHistory(s.tick(&c, out))
 	case SetPolicy:
 		s.expiries.byPublish = s.expiries.byPublish || c.TTLByPublish
-		s.setPolicy(c.policy())
+		s.setPolicy(c.policy(), c.Spares)
 		out = s.cutHistory(out)
 	case BeginMove:
 		out = append(out, s.beginMove(&c))

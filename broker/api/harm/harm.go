@@ -84,7 +84,7 @@ func (j *judge) mutation(m *control.Mutation, dependents Fate) {
 		if exists && m.Verb == control.Delete {
 			newRemoval(j).deleteQueue(&q, m.Drain)
 		} else if exists && m.Verb == control.Apply {
-			j.queue(&q, m.Queue.WithDefaults())
+			j.queue(&q, m.Queue.WithDefaults(), false)
 		} else if m.Verb != control.Delete && m.Queue != nil && !exists {
 			q.Metadata.Name = m.Name
 			j.arrivals(&q, &m.Queue.Delivery)

@@ -30,7 +30,7 @@ func (j *judge) definition(m *control.Mutation) {
 	queues, exchanges := j.State.PolicyEffects(m)
 	for _, e := range queues {
 		later := laterLimits(&e.Before.Spec, &e.After)
-		about("queue/"+e.Before.Metadata.Name, later, func(one *judge) { one.queue(&e.Before, e.After) })
+		about("queue/"+e.Before.Metadata.Name, later, func(one *judge) { one.queue(&e.Before, e.After, true) })
 	}
 	for _, e := range exchanges {
 		var later []string

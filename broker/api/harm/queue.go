@@ -18,13 +18,13 @@ type queueChange struct {
 	live func() *status.Live
 }
 
-func (j *judge) queue(q *control.Queue, after control.QueueSpec) {
+func (j *judge) queue(q *control.Queue, after control.QueueSpec, byPolicy bool) {
 	c := queueChange{j, q.Spec, after, sync.OnceValue(func() *status.Live { return j.Live(q) })}
 	c.copies()
 	c.order()
 	c.repeats()
 	c.history()
-	c.ttl()
+	c.ttl(after.SparesPresentMessages() || (byPolicy && q.HasDefaultTTL()))
 	c.length()
 	j.arrivals(q, &after.Delivery)
 	c.attempts()
@@ -103,11 +103,11 @@ func (c queueChange) history() {
 
 const noDeadLetters = "; the queue has no dead-letter route"
 
-func (c queueChange) ttl() {
+func (c queueChange) ttl(spares bool) {
 	was, now := &c.before.Delivery, &c.after.Delivery
 	switch ttl := time.Duration(now.TTL); {
 	case bound(uint64(now.TTL), now.TTLZero) >= bound(uint64(was.TTL), was.TTLZero):
-	case !c.holds() || (c.after.SparesPresentMessages() && c.live() != nil && !c.live().RaisedTTL):
+	case !c.holds() || (spares && c.live() != nil && !c.live().RaisedTTL):
 		if !now.KeepsDeadLetters() {
 			c.warn("a ttl of %v will delete each later message that waits so long"+noDeadLetters, ttl)
 		}

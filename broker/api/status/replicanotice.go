@@ -17,7 +17,8 @@ func (c *Cluster) oneReplicaNotices() []Notice {
 	var names []string
 	for i := range c.Registry.Queues {
 		q := &c.Registry.Queues[i]
-		if t := q.Status.Defaults; t != nil && t.WantedReplicas != 0 && q.Spec.Replicas == 1 {
+		if t := q.Status.Defaults; t != nil && t.WantedReplicas != 0 && q.Spec.Replicas == 1 &&
+			len(q.Spec.Placement.Nodes) == 0 {
 			names = append(names, q.Metadata.Name)
 		}
 	}

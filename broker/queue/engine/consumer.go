@@ -72,7 +72,7 @@ func (q *Queue) NewConsumer(t *LeaderTerm, subscription string, stream ConsumerS
 		detail := "A subscription id must not start with " + queue.EphemeralPrefix
 		return nil, &wire.Error{Code: wire.NotAllowed, Detail: detail}
 	}
-	if err := q.checkOwner(); err != nil && subscription == wire.PullSubscription {
+	if err := q.CheckOwner(); err != nil && subscription == wire.PullSubscription {
 		return nil, err
 	}
 	c := &Consumer{q: q, term: t, stream: stream, session: t.NewSession(), subscription: subscription}

@@ -23,7 +23,4 @@ func HandsOver(spec *control.QueueSpec) bool { return spec.Lifetime.AutoDelete &
 // MayHandOver reports whether the queue has lost its last consumer, and has messages that may be routed again.
 func (q *Queue) MayHandOver() bool { return read(q, mayHandOver) }
 
-func mayHandOver(s *queue.State) bool {
-	_, _, paused := s.Paused()
-	return s.HasRouted() && s.Ownerless() && !paused
-}
+func mayHandOver(s *queue.State) bool { return s.HasRouted() && s.Ownerless() }

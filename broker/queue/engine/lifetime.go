@@ -48,7 +48,7 @@ func (m *Machine) announceUnused() {
 	if m.leading {
 		at, _ = m.q.state.KeptUntil()
 	}
-	ownerless := m.leading && m.q.state.Ownerless()
+	ownerless := m.leading && m.q.isOwnerless(m.q.state)
 	changed := (at != m.unusedUntil && at != 0) || ownerless != m.ownerless
 	if (changed || (ownerless && mayHandOver(m.q.state))) && m.q.o.Unused != nil {
 		m.q.o.Unused(m.q)
@@ -57,11 +57,16 @@ func (m *Machine) announceUnused() {
 	m.ownerless = ownerless
 }
 
-// Ownerless is queue.State.Ownerless.
-func (q *Queue) Ownerless() bool { return read(q, (*queue.State).Ownerless) }
+// Ownerless is queue.State.Ownerless, unless a client that polls has taken the place of the last consumer. None can
+// in a queue with DeleteOnCancel.
+func (q *Queue) Ownerless() bool { return read(q, q.isOwnerless) }
 
-// checkOwner refuses a pull or a poll that would keep the queue of a client that has gone.
-func (q *Queue) checkOwner() *wire.Error {
+func (q *Queue) isOwnerless(s *queue.State) bool {
+	return s.Ownerless() && (!q.polled.Load() || q.spec.Load().DeleteOnCancel)
+}
+
+// CheckOwner refuses a pull, a poll or a pause that would keep the queue of a client that has gone.
+func (q *Queue) CheckOwner() *wire.Error {
 	if q.spec.Load().DeleteOnCancel && q.Ownerless() {
 		return &wire.Error{Code: wire.QueueClosing, Detail: "It has lost its last consumer"}
 	}

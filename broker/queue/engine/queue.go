@@ -89,6 +89,7 @@ type Queue struct {
 	timer       deadlineTimer
 	moveTrouble atomic.Pointer[string]    // see SetMoveTrouble
 	keptUntil   atomic.Pointer[time.Time] // see graceLifetime
+	polled      atomic.Bool               // a poll or a pull has come after the last consumer
 	lastResume  atomic.Pointer[time.Time] // when a consumer last resumed its subscription
 	readersDue  atomic.Pointer[time.Time] // see graceReaders
 	ending      ending

@@ -56,7 +56,7 @@ func (q *Queue) StartReceive(t *LeaderTerm, poll Poll) (*Receiver, error) {
 		Token: poll.Token, RaisesLimits: true,
 	}
 	if err := cmp.Or(checkCount("messages", poll.Max, wire.ReceiveMax),
-		checkDuration("ack timeout", lease.Delay), q.checkOwner()); err != nil {
+		checkDuration("ack timeout", lease.Delay), q.CheckOwner()); err != nil {
 		return nil, err
 	}
 	policy := q.Policy().AckTimeout

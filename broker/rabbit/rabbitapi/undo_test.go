@@ -273,3 +273,22 @@ func TestPolicyThatEndsAKeptBacklogNeedsConsent(t *testing.T) {
 		}
 	})
 }
+
+func TestDeletedPolicyLeavesNoMessageToAShorterDefault(t *testing.T) {
+	run(t, 1, func(r rig) {
+		const policy = `PUT policies/%2F/p {"pattern":"^q$","definition":{"message-ttl":3600000}}`
+		r.applyDefaults("*", control.DeliveryPolicy{TTL: control.Duration(3 * time.Second)})
+		r.do(policy)
+		app := r.connect("root", "/")
+		app.fill("q", 5, nil)
+		time.Sleep(10 * time.Second)
+		r.do("DELETE policies/%2F/p")
+		time.Sleep(time.Second)
+		app.publish("q", 2)
+		time.Sleep(10 * time.Second)
+		r.do(policy)
+		if n := app.ready("q"); n != 5 {
+			r.T.Errorf("%d messages are left, want the first 5", n)
+		}
+	})
+}

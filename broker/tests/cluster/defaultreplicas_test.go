@@ -96,6 +96,9 @@ func TestQueuesWithoutStatedReplicasGrowWithTheCluster(t *testing.T) {
 		applySpec(r, "follows", rig.DyingTo("stated", control.QueueSpec{}))
 		applySpec(r, "later", control.QueueSpec{})
 		applySpec(r, "later", control.QueueSpec{Replicas: 1})
+		r.MakeExchange("dead", control.ExchangeFanout, control.Binding{Queue: "stated"})
+		applySpec(r, "routes", control.QueueSpec{Delivery: control.DeliveryPolicy{DeadLetterExchange: "dead"}})
+		applySpec(r, "pinned", control.QueueSpec{Placement: control.PlacementSpec{Nodes: []string{"n1"}}})
 		read := r.Queue("target")
 		_, err := r.Admin(0).Apply(r.Ctx, adminclient.NewManifest(control.KindQueue, "target", read.Spec),
 			adminclient.ChangeOptions{Expected: &read.Metadata.ResourceVersion}) // as an editor writes it back
@@ -107,9 +110,10 @@ func TestQueuesWithoutStatedReplicasGrowWithTheCluster(t *testing.T) {
 		r.Join("n2")
 		r.Join("n3")
 		awaitVoters(r, 3, queues...)
-		wantReplicas(r, 1, "stated", "later", "follows")
+		wantReplicas(r, 1, "stated", "later", "follows", "routes", "pinned")
 		applySpec(r, "stated", control.QueueSpec{Replicas: 3})
-		awaitVoters(r, 3, "stated", "follows")
+		applySpec(r, "pinned", control.QueueSpec{})
+		awaitVoters(r, 3, "stated", "follows", "routes", "pinned")
 		r.AwaitStatus(0, "all is in sync", func(s status.ClusterStatus) bool { return s.Healthy && s.InSync })
 		r.Stop(0)
 		r.ConsumeNumbered(r.Client(1, 2), "quorum", 20)

@@ -6,7 +6,10 @@ import (
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
+	"weida/broker/api/adminclient"
 	"weida/broker/client"
+	"weida/broker/control"
+	"weida/broker/wire"
 	"weida/fuzz/testbed/virtual"
 )
 
@@ -85,7 +88,9 @@ func TestPauseMakesNoRouteOfADeadWorkersQueue(t *testing.T) {
 		lives, dies := r.startWorker(0, "lives", false), r.startWorker(0, "dies", false)
 		r.Check(dies.socket.Close())
 		time.Sleep(time.Second)
-		r.Check(errorOf(r.Admin(0).Pause(r.Ctx, "dies", 0)))
+		if _, err := r.Admin(0).Pause(r.Ctx, "dies", 0); !adminclient.HasCode(err, wire.QueueClosing) {
+			t.Errorf("the pause ends with %v", err)
+		}
 		time.Sleep(20 * time.Second)
 		r.publisher(r.connect(0)).spread(0, 100)
 		r.wantJobs(0, 100, lives, hashWorker{})
@@ -107,5 +112,41 @@ func TestPassiveDeclaresKeepNoExpiringQueueOfADeadWorker(t *testing.T) {
 		}
 		time.Sleep(3 * time.Second)
 		r.wantException(errorOf(declarePassive(r, monitor, "q")), amqp091.NotFound, "q")
+	})
+}
+
+// The operator has paused the queue while its worker lived, and later jobs must not overtake those in it.
+func TestPausedQueueKeepsItsKeysWithoutItsWorker(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r := start(t, 1)
+		r.startWorker(0, "lives", false)
+		dies, p := r.startWorker(0, "dies", false), r.publisher(r.connect(0))
+		r.Check(errorOf(r.Admin(0).Pause(r.Ctx, "dies", 0)))
+		p.spread(0, jobKeys)
+		r.Check(dies.socket.Close())
+		time.Sleep(20 * time.Second)
+		p.spread(jobKeys, 2*jobKeys)
+		if held, others := r.Live("dies").Ready, r.Live("lives").In; held == 0 || held%2 != 0 || held+others != 2*jobKeys {
+			t.Errorf("the paused queue has %d jobs, and the other has got %d", held, others)
+		}
+	})
+}
+
+func TestPollerTakesThePlaceOfAConsumerOfAManifestsQueue(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r := start(t, 1)
+		r.MakeQueue("q", control.QueueSpec{Lifetime: control.Lifetime{AutoDelete: true}})
+		conn := r.connect(0)
+		consuming, polling, p := r.channel(conn), r.channel(conn), r.publisher(conn)
+		r.subscribe(consuming, "q")
+		r.Check(consuming.Close())
+		for n := range 5 {
+			r.wantNoneReady(polling, "q")
+			time.Sleep(2 * time.Second)
+			p.store("", "q", numbered(n))
+			r.Check(r.take(polling, "q", false, n).Ack(false))
+		}
 	})
 }
