@@ -110,23 +110,45 @@ func (s *State) sizes(c Command) (nodes, replicas int) {
 // growQueues gives queues the wanted replicas for which an entry has made room. It takes the sizes before the entry.
 // A new queue waits for a dead-letter queue that is missing, because a restore may create that with fewer replicas.
 func (s *State) growQueues(c Command, nodes, replicas int, res *Result) {
-	var candidates []*Queue
 	nodesNow, replicasNow := s.sizes(c)
+	everywhere := nodesNow > nodes || (replicas > 0 && replicasNow > replicas) || (res.Changed && s.freesSources(c))
 	switch q := res.Queue; {
-	case nodesNow > nodes || (replicas > 0 && replicasNow > replicas):
-		candidates = s.ordered
-	case !res.Changed || c.Mutation == nil || q == nil:
+	case nodesNow < ReplicasDefault:
+		return
+	case everywhere || !res.Changed || c.Mutation == nil || q == nil:
 	case q.Metadata.UID == s.version && q.Spec.Delivery.DeadLetterQueue != "" &&
 		s.queues[q.Spec.Delivery.DeadLetterQueue] == nil:
 	default:
-		candidates = s.withSources(q.Metadata.Name)
+		everywhere = s.growAll(s.withSources(q.Metadata.Name), res) && replicas > 0
 	}
-	for _, q := range candidates {
+	if everywhere {
+		s.growAll(s.ordered, res)
+	}
+}
+
+// freesSources reports whether a command deletes or unbinds a queue that may have kept others at one replica.
+func (s *State) freesSources(c Command) bool {
+	isSingle := func(name string) bool {
+		q := s.queues[name]
+		return q != nil && q.Spec.Replicas == 1 && !q.Spec.IsExclusive()
+	}
+	if m := c.Mutation; m != nil {
+		return m.Kind == KindQueue && m.Verb == Delete && isSingle(m.Name)
+	}
+	return c.Bind != nil && c.Bind.Remove &&
+		slices.ContainsFunc(c.Bind.Bindings, func(b Binding) bool { return isSingle(b.Queue) })
+}
+
+// growAll reports whether one of the queues has grown.
+func (s *State) growAll(queues []*Queue, res *Result) (grown bool) {
+	for _, q := range queues {
 		if replicas := s.replicasWithRoute(q); replicas > q.Spec.Replicas {
 			s.grow(q, replicas)
 			res.otherQueues = new(append(*cmp.Or(res.otherQueues, new([]uint64)), q.Metadata.UID))
+			grown = true
 		}
 	}
+	return grown
 }
 
 // withSources returns a queue, and those that have it in their chain of dead-letter queues, in a fixed order.

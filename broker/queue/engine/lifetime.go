@@ -65,6 +65,16 @@ func (q *Queue) isOwnerless(s *queue.State) bool {
 	return s.Ownerless() && (!q.polled.Load() || q.spec.Load().DeleteOnCancel)
 }
 
+// notePoll is called on the shard after each command. Only a poll after the last consumer takes its place.
+func (q *Queue) notePoll(c *queue.Command) {
+	asks := c.Kind == queue.Attach || c.Kind == queue.Limit || c.Kind == queue.Grant
+	if c.Kind == queue.Lease || (asks && queue.IsPull(c.Subscription)) {
+		q.polled.Store(q.state.Ownerless())
+	} else if c.Kind == queue.Attach {
+		q.polled.Store(false)
+	}
+}
+
 // CheckOwner refuses a pull, a poll or a pause that would keep the queue of a client that has gone.
 func (q *Queue) CheckOwner() *wire.Error {
 	if q.spec.Load().DeleteOnCancel && q.Ownerless() {

@@ -131,9 +131,7 @@ func (m *Machine) Apply(t raftstore.Term, i raftstore.Index, items []raftstore.I
 		m.effects = q.state.Apply(c, m.effects[:0])
 		q.stateMu.Unlock()
 		q.proposer.noteLogged(c.ClusterVersion())
-		if c.Kind == queue.Attach || c.Kind == queue.Lease {
-			q.polled.Store(c.Kind == queue.Lease || queue.IsPull(c.Subscription))
-		}
+		q.notePoll(&c)
 		if c.OrdersDeaths {
 			q.proposer.ordersDeaths.Store(true)
 		}

@@ -99,6 +99,13 @@ func TestQueuesWithoutStatedReplicasGrowWithTheCluster(t *testing.T) {
 		r.MakeExchange("dead", control.ExchangeFanout, control.Binding{Queue: "stated"})
 		applySpec(r, "routes", control.QueueSpec{Delivery: control.DeliveryPolicy{DeadLetterExchange: "dead"}})
 		applySpec(r, "pinned", control.QueueSpec{Placement: control.PlacementSpec{Nodes: []string{"n1"}}})
+		for _, target := range []string{"pinned", "unbound", "deleted"} {
+			if target != "pinned" {
+				applySpec(r, target, control.QueueSpec{Replicas: 1})
+			}
+			r.MakeExchange(target, control.ExchangeFanout, control.Binding{Queue: target})
+			applySpec(r, "to-"+target, control.QueueSpec{Delivery: control.DeliveryPolicy{DeadLetterExchange: target}})
+		}
 		read := r.Queue("target")
 		_, err := r.Admin(0).Apply(r.Ctx, adminclient.NewManifest(control.KindQueue, "target", read.Spec),
 			adminclient.ChangeOptions{Expected: &read.Metadata.ResourceVersion}) // as an editor writes it back
@@ -112,8 +119,14 @@ func TestQueuesWithoutStatedReplicasGrowWithTheCluster(t *testing.T) {
 		awaitVoters(r, 3, queues...)
 		wantReplicas(r, 1, "stated", "later", "follows", "routes", "pinned")
 		applySpec(r, "stated", control.QueueSpec{Replicas: 3})
+		awaitVoters(r, 3, "stated", "follows", "routes")
+		wantReplicas(r, 1, "to-pinned", "to-unbound", "to-deleted")
 		applySpec(r, "pinned", control.QueueSpec{})
-		awaitVoters(r, 3, "stated", "follows", "routes", "pinned")
+		awaitVoters(r, 3, "pinned", "to-pinned")
+		r.Unbind("unbound", control.Binding{Queue: "unbound"})
+		awaitVoters(r, 3, "to-unbound")
+		r.Change(rig.Remove("deleted", 0))
+		awaitVoters(r, 3, "to-deleted")
 		r.AwaitStatus(0, "all is in sync", func(s status.ClusterStatus) bool { return s.Healthy && s.InSync })
 		r.Stop(0)
 		r.ConsumeNumbered(r.Client(1, 2), "quorum", 20)

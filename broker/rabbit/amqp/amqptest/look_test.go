@@ -150,3 +150,20 @@ func TestPollerTakesThePlaceOfAConsumerOfAManifestsQueue(t *testing.T) {
 		}
 	})
 }
+
+func TestLookBesideAConsumerTakesNotItsPlace(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r := start(t, 1)
+		r.MakeQueue("q", control.QueueSpec{Lifetime: control.Lifetime{AutoDelete: true}})
+		conn, socket := r.connectWithSocket(r.url(0), time.Minute)
+		r.subscribe(r.channel(conn), "q")
+		r.wantNoneReady(r.channel(r.connect(0)), "q")
+		time.Sleep(25 * time.Second)
+		r.Check(socket.Close())
+		time.Sleep(time.Second)
+		if r.publisher(r.connect(0)).routes("", "q", nil) {
+			t.Error("the queue is a route")
+		}
+	})
+}

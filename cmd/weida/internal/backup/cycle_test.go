@@ -124,7 +124,7 @@ func (c *testCluster) backUpSome(s Selection, meanwhile func()) (*archive.Backup
 		api: c.api, client: c.client, bar: &terminal.Bar{}, Options: Options{Selection: s, Timeout: inprocess.Timeout},
 		graph: make(deadLetterGraph), exclusive: make(map[string]bool),
 	}
-	b.writer, err = archive.NewWriter(f, archive.Header{ID: "test", Created: time.Now()})
+	b.writer, err = archive.NewWriter(f, archive.Header{ID: "test"})
 	c.Check(err)
 	report := new(Report)
 	queues, exchanges, err := b.resources(c.Ctx, report)

@@ -322,12 +322,27 @@ func TestBackupOfOneQueueHasOnlyItsOwnDelayedMessages(t *testing.T) {
 
 func TestPartialRestoreRepeatsNoDelayedMessageForAnotherQueue(t *testing.T) {
 	t.Parallel()
-	for key, refused := range map[string]bool{"both": true, "named": false} {
-		virtual.Run(t, key, func(t *testing.T) {
-			c := startTestCluster(t, 1)
+	for name, test := range map[string]struct {
+		key      string
+		refused  bool
+		meantime func(c *testCluster)
+	}{
+		"a key of both":                  {"both", true, func(*testCluster) {}},
+		"its own key, with an alternate": {"named", false, func(*testCluster) {}},
+		"the other queue is made again": {"both", true, func(c *testCluster) {
+			c.Change(control.Mutation{Verb: control.Delete, Kind: control.KindQueue, Name: "demo", Drain: new(control.Duration)})
+			c.AwaitGone("demo")
+			c.MakeQueue("demo", control.QueueSpec{})
+			c.Bind("later", control.Binding{Queue: "demo", Key: "both"})
+		}},
+	} {
+		virtual.Run(t, name, func(t *testing.T) {
+			c, key, refused := startTestCluster(t, 1), test.key, test.refused
+			c.MakeExchange("rest", control.ExchangeFanout, control.Binding{Queue: "demo"})
 			c.MakeQueue("named", control.QueueSpec{})
 			c.Change(control.Mutation{
-				Verb: control.Create, Kind: control.KindExchange, Name: "later", Exchange: &control.ExchangeSpec{Delayed: true},
+				Verb: control.Create, Kind: control.KindExchange, Name: "later",
+				Exchange: &control.ExchangeSpec{Delayed: true, AlternateExchange: "rest"},
 			})
 			c.Bind("later", control.Binding{Queue: "named", Key: key}, control.Binding{Queue: "demo", Key: "both"})
 			p, err := c.client.ExchangeProducer(c.Ctx, "later", client.ProducerOptions{})
@@ -338,10 +353,38 @@ func TestPartialRestoreRepeatsNoDelayedMessageForAnotherQueue(t *testing.T) {
 			time.Sleep(15 * time.Second)
 			c.Change(control.Mutation{Verb: control.Delete, Kind: control.KindQueue, Name: "named", Drain: new(control.Duration)})
 			c.AwaitGone("named")
+			test.meantime(c)
 			_, err = c.planOf(contents)
 			if (err != nil) != refused || (refused && !strings.Contains(err.Error(), "also reach queue/demo")) {
 				t.Errorf("the plan ends with %v", err)
 			}
 		})
 	}
+}
+
+func TestRestoredBindingRepeatsNoDelayedMessageForASkippedQueue(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		c := startTestCluster(t, 1)
+		c.MakeQueue("kept", control.QueueSpec{})
+		c.MakeExchange("all", control.ExchangeFanout, control.Binding{Queue: "kept"}, control.Binding{Queue: "demo"})
+		c.Change(control.Mutation{
+			Verb: control.Create, Kind: control.KindExchange, Name: "later", Exchange: &control.ExchangeSpec{Delayed: true},
+		})
+		c.Bind("later", control.Binding{Exchange: "all"})
+		p, err := c.client.ExchangeProducer(c.Ctx, "later", client.ProducerOptions{})
+		succeed(t, err)
+		c.Publish(p, client.Message{Headers: wire.Headers{{Key: "x-delay", Value: "10000"}}})
+		contents := c.backUpAll()
+		time.Sleep(15 * time.Second)
+		c.Change(control.Mutation{Verb: control.Delete, Kind: control.KindExchange, Name: "later"})
+		c.Change(control.Mutation{Verb: control.Delete, Kind: control.KindQueue, Name: "kept", Drain: new(control.Duration)})
+		time.Sleep(15 * time.Second)
+		r := c.newRestore()
+		r.Selection.Skip = []string{"demo"}
+		succeed(t, r.choose(contents))
+		if _, err = r.plan(c.Ctx, contents); err == nil || !strings.Contains(err.Error(), "also reach queue/demo") {
+			t.Errorf("the plan ends with %v", err)
+		}
+	})
 }

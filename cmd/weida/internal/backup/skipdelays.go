@@ -3,6 +3,7 @@ package backup
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 
 	"weida/broker/api/adminclient"
@@ -74,23 +75,38 @@ func (s *skippedRoutes) leavesOut(exchange string, h wire.Headers) bool {
 	return (len(targets) > 0 || len(selection.Only) > 0) && !slices.ContainsFunc(targets, isTaken)
 }
 
-// checkRepeats refuses delayed messages that the cluster would also route to a queue which the restore leaves out, and
-// which is older than the backup. That queue may have had them already.
-func (p *restorePlanner) checkRepeats(ctx context.Context, s *restoreStep, b *archive.Backup) error {
-	var exchanges []archive.Resource
+// exchangesAfter returns the cluster's exchanges with their bindings, as they are after a restore.
+func (p *restorePlanner) exchangesAfter(ctx context.Context, b *archive.Backup) ([]archive.Resource, error) {
+	byName := make(map[string]archive.Resource)
+	for _, r := range b.Resources {
+		if control.Kind(r.Kind) == control.KindExchange {
+			byName[r.Name] = r
+		}
+	}
 	for _, it := range p.existing {
 		if it.Kind != control.KindExchange {
 			continue
 		}
 		bindings, err := p.api.Bindings(ctx, it.Metadata.Name, adminclient.ListOptions{})
 		if err != nil && !adminclient.HasCode(err, wire.NoSuchResource) {
-			return err
+			return nil, err
 		}
 		r := resourceOf(it)
+		r.Bindings = slices.Clone(byName[r.Name].Bindings)
 		for _, one := range bindings {
 			r.Bindings = append(r.Bindings, archive.Binding(one.Binding))
 		}
-		exchanges = append(exchanges, r)
+		byName[r.Name] = r
+	}
+	return slices.Collect(maps.Values(byName)), nil
+}
+
+// checkRepeats refuses delayed messages that would also reach a lasting queue which the restore leaves out. That queue
+// may have had them already, also from the restore of another file.
+func (p *restorePlanner) checkRepeats(ctx context.Context, s *restoreStep, b *archive.Backup) error {
+	exchanges, err := p.exchangesAfter(ctx, b)
+	if err != nil {
+		return err
 	}
 	routes, exchange := newSkippedRoutes(Selection{}, exchanges), delayedExchange(s.queue.Spec).name
 	for m, err := range s.queue.All() {
@@ -100,8 +116,10 @@ func (p *restorePlanner) checkRepeats(ctx context.Context, s *restoreStep, b *ar
 		for _, t := range routes.targets(exchange, m.Headers) {
 			_, restored := p.filled[t.Name]
 			it := p.existing[wording.Resource(control.KindQueue, t.Name)]
-			if !restored && it != nil && it.Metadata.CreationTimestamp/1000 <= b.Created.Unix() &&
-				!specOf[control.QueueSpec](it.Spec).IsExclusive() {
+			if restored || it == nil {
+				continue
+			}
+			if spec := specOf[control.QueueSpec](it.Spec); !spec.IsExclusive() && !spec.Lifetime.AutoDelete {
 				return fmt.Errorf("its messages would also reach %s, which is not restored and may have had them; unbind "+
 					"that queue until they are due, or leave them out with --skip-queue %s",
 					wording.Resource(it.Kind, t.Name), wording.ShellQuote(s.queue.Name))
