@@ -23,6 +23,7 @@ func TestLookKeepsNoQueueOfADeadWorker(t *testing.T) {
 		},
 		"get": func(_ rig, ch *amqp091.Channel) { _, _, _ = ch.Get("dies", false) },
 		"receive": func(r rig, _ *amqp091.Channel) {
+			//nolint:errcheck // the queue ends meanwhile, and a look may then fail
 			for range r.Client(0).Receive(r.Ctx, "dies", client.ReceiveOptions{}) {
 				break
 			}

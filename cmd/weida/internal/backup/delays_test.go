@@ -351,7 +351,9 @@ func TestPartialRestoreRepeatsNoDelayedMessageForAnotherQueue(t *testing.T) {
 			contents, _, err := c.backUpSome(Selection{Only: []string{"named"}}, func() {})
 			succeed(t, err)
 			time.Sleep(15 * time.Second)
-			c.Change(control.Mutation{Verb: control.Delete, Kind: control.KindQueue, Name: "named", Drain: new(control.Duration)})
+			c.Change(control.Mutation{
+				Verb: control.Delete, Kind: control.KindQueue, Name: "named", Drain: new(control.Duration),
+			})
 			c.AwaitGone("named")
 			test.meantime(c)
 			_, err = c.planOf(contents)
