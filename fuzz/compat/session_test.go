@@ -261,7 +261,7 @@ func listOutput(c *cluster, f facts, bin, line string) {
 
 var (
 	// varying matches the keys that come and go with timing. The routes list them.
-	varying = regexp.MustCompile(`^(\.resource|\.node)?\.(status\.|live|activity)`)
+	varying = regexp.MustCompile(`^(\.resource|\.node)?\.(status\.|live|activity)|\.process\.runnable$`)
 	// decisive matches the keys whose values programs branch on.
 	decisive = regexp.MustCompile(`^(\.results\[\]|\.resources\[\])?\.(outcome|result|code)$`)
 )
