@@ -32,8 +32,8 @@ const (
 	announceTimeout = 2 * time.Second
 	// divergedAnnouncedMax limits the replicas that an exit names.
 	divergedAnnouncedMax = 100
-	// divergedPoll is the time between two looks at the diverged replicas.
-	divergedPoll = 250 * time.Millisecond
+	// divergedPause precedes each look at the diverged replicas. A group's status shows a change only after its round.
+	divergedPause = 250 * time.Millisecond
 )
 
 // exitNotice is the request of callExit.
@@ -85,21 +85,31 @@ func (m *Manager) announceDiverged(ctx context.Context) {
 		request string
 	}
 	last := make(map[raftstore.NodeID]told)
-	for wait.Tick(ctx, divergedPoll) {
-		if m.Version() < feature.ExitNotices {
-			continue
-		}
+	for wait.Sleep(ctx, divergedPause) {
+		changed := m.Registry.Changed() // also closed after a link came up or a replica was recorded as diverged
+		known := max(m.Version(), m.Registry.DurableClusterVersion()) >= feature.ExitNotices
+		failed := false
 		request := m.noticeOf("", m.lastCopies())
 		for _, id := range m.Peers.others() {
 			now := told{m.Peers.states.down(id), string(request)}
-			if wait.Closed(now.link) || now == last[id] {
+			if !known || wait.Closed(now.link) || now == last[id] {
 				continue
 			}
 			call, cancel := context.WithTimeout(ctx, announceTimeout)
 			if _, err := m.Peers.links.Call(call, id, request); err == nil {
 				last[id] = now
+			} else {
+				failed = true
 			}
 			cancel()
+		}
+		if failed {
+			continue
+		}
+		select {
+		case <-changed:
+		case <-m.Registry.Stale(): // the control log may have diverged, and the node exits within seconds
+		case <-ctx.Done():
 		}
 	}
 }
