@@ -159,6 +159,8 @@ const (
 	PlacementKeys = 13
 	// CountedQueues lets a node tell how many queues each point of its charts covers.
 	CountedQueues = 13
+	// RoutedDelays lets a delayed message of AMQP record that it had a route at its publish.
+	RoutedDelays = 13
 )
 
 // Revocations lets the registry record the secrets that were revoked.

@@ -65,12 +65,12 @@ func (r *deadLetterRouter) readableDue(h wire.Headers, past *messagePast) routin
 	return routing.Message{Header: table.Lookup, HeaderType: table.Type, HeaderBytes: table.Bytes()}
 }
 
-// dropsDue reports whether a due message ends if it has no route. That of an AMQP publisher does, as in RabbitMQ's
-// plugin. A dead letter does if it would in the queue in which it has died.
+// dropsDue reports whether a due message ends if it has no route. That of an AMQP publisher does if it had no route to
+// a lasting queue at its publish. A dead letter does if it would in the queue in which it has died.
 func (m *Mover) dropsDue(msg *queue.Message) bool {
 	past, _ := m.pastOf(msg) // an unreadable message stays
-	if past.ofAMQP || past.droppedBy == "" {
-		return past.ofAMQP
+	if past.neverRouted || past.droppedBy == "" {
+		return past.neverRouted
 	}
 	var origin control.Queue
 	m.port.Registry(func(s *control.State) { origin, _ = s.Queue(past.droppedBy) })

@@ -12,6 +12,7 @@ import (
 	"weida/broker/wire/amqp/properties"
 	"weida/broker/wire/copies"
 	"weida/broker/wire/deaths"
+	"weida/broker/wire/schedule"
 )
 
 // messagePast is what the headers of a dead message say about its way so far.
@@ -21,9 +22,9 @@ type messagePast struct {
 	asksForDelay bool
 	// trusted says that it is a due message whose origin a mover or an admin has written.
 	trusted bool
-	// ofAMQP says that it is a due message which an AMQP client has published. A header cannot tell that, because dead
-	// letters and other publishers pass headers on.
-	ofAMQP bool
+	// neverRouted says that it is a due message which an AMQP client has published without a route to a lasting queue.
+	// The producer id shows the protocol, because dead letters and other publishers pass headers on.
+	neverRouted bool
 	// droppedBy is the queue whose maximum length has made a due message a dead letter, or "".
 	droppedBy string
 	// expiredIn has the queues in which it has expired or was dropped since a consumer last failed on it, the most
@@ -36,7 +37,7 @@ type messagePast struct {
 }
 
 // mayEnd reports whether it is a due message that can be dropped for lack of a route.
-func (p *messagePast) mayEnd() bool { return p.ofAMQP || p.droppedBy != "" }
+func (p *messagePast) mayEnd() bool { return p.neverRouted || p.droppedBy != "" }
 
 // messagePasts has the pasts of the dead messages that a Mover has examined.
 type messagePasts struct{ byOffset map[uint64]messagePast }
@@ -71,7 +72,7 @@ func (m *Mover) pastOf(msg *queue.Message) (messagePast, *moveFailure) {
 	}
 	if m.routesDue() {
 		stored, _ := m.source.messageAt(msg.Offset)
-		past.ofAMQP = copies.IsSenderID(stored.Producer)
+		past.neverRouted = copies.IsSenderID(stored.Producer) && !schedule.WasRouted(headers)
 		past.trusted = stored.TrustedOrigin && headers.Get(wire.HeaderOriginQueue) != ""
 		if died := deaths.Of(headers); past.trusted && len(died) > 0 && died[0].Reason == wire.ReasonMaxLength {
 			past.droppedBy = strings.Clone(died[0].Queue)

@@ -25,6 +25,7 @@ const delayQueuePoll = 2 * time.Millisecond
 type delay struct {
 	headers wire.Headers
 	length  time.Duration // 0 if the headers name a later time of day
+	routed  []uint64      // the uids of the delay queues whose copies get schedule.MarkRouted
 }
 
 // asksDelay reports whether a delayed exchange holds the message. readDelay refuses one with an invalid delay.
@@ -49,6 +50,16 @@ func (m *Message) routeHeld(find func(*control.State)) {
 	}
 }
 
+// behindDelay routes the message from the exchange of a delay queue, as if it were due now.
+func (m *Message) behindDelay(f *finder, q *destination) (due *Message, noRoute *wire.Error) {
+	due = &Message{
+		router: m.router, exchange: strings.TrimPrefix(q.name, routing.DelayQueuePrefix), keys: m.keys,
+		message: m.message, outdated: m.outdated, asIfDue: true,
+	}
+	due.route(func(s *control.State) { due.queues, noRoute = f.route(s, due) })
+	return due, noRoute
+}
+
 // checkBehindDelays refuses a message that would be refused if it were due now. A delayed exchange that has no route
 // for the message gets no copy. An AMQP publisher is not checked, as in RabbitMQ's plugin.
 func (p *Publisher) checkBehindDelays(m *Message, size uint64) *wire.Error {
@@ -56,11 +67,8 @@ func (p *Publisher) checkBehindDelays(m *Message, size uint64) *wire.Error {
 	routed := m.queues[:0]
 	for _, q := range m.queues {
 		if q.holds {
-			due := &Message{
-				router: m.router, exchange: strings.TrimPrefix(q.name, routing.DelayQueuePrefix), keys: m.keys,
-				message: m.message, outdated: m.outdated, asIfDue: true,
-			}
-			due.route(func(s *control.State) { due.queues, noRoute = p.finder.route(s, due) })
+			var due *Message
+			due, noRoute = m.behindDelay(&p.finder, q)
 			if !due.hasRoute() {
 				continue
 			}
@@ -96,12 +104,20 @@ func (m *Message) readDelay() *wire.Error {
 				"stream %q, which cannot delay it; bind a queue instead, or the stream to another exchange", q.name)}
 		}
 	}
-	m.delay = delay{properties.Delayed(m.message.Headers, length), max(length, m.message.Delay)}
+	m.delay = delay{headers: properties.Delayed(m.message.Headers, length), length: max(length, m.message.Delay)}
 	if m.mayBeHeld {
 		m.delay.headers = m.delay.headers.With(schedule.HeaderHeld, schedule.Held(m.message.Headers, m.message.TTL))
 	} else if at := schedule.In(m.message.Headers); schedule.Time(at) > m.router.o.Now().Add(m.delay.length).UnixMilli() {
 		m.delay.headers = m.delay.headers.With(schedule.Header, at)
 		m.delay.length = 0
+	}
+	for _, q := range m.queues {
+		if q.marksRoutes && m.numbered { // other publishers' messages are kept without a mark
+			due, _ := m.behindDelay(&m.router.finder, q)
+			if slices.ContainsFunc(due.queues, func(to *destination) bool { return to.lasting }) {
+				m.delay.routed = append(m.delay.routed, q.uid)
+			}
+		}
 	}
 	return nil
 }
@@ -114,5 +130,8 @@ func (d *delay) apply(to *destination, m *client.Message) {
 	}
 	if to.holds {
 		m.TTL = 0
+	}
+	if slices.Contains(d.routed, to.uid) {
+		m.Headers = schedule.MarkRouted(m.Headers)
 	}
 }

@@ -116,6 +116,7 @@ func (f *finder) destination(s *control.State, t routing.Target) *destination {
 	}
 	d := newDestination(s, &q)
 	d.holds = t.Holds
+	d.marksRoutes = t.Holds && s.ClusterVersion() >= feature.RoutedDelays
 	d.delayed = t.Holds || t.Delayed
 	d.hashed = t.Hashed
 	d.predatesDelayQueues = control.PredatesDelayQueues(s, q.Metadata.UID)
@@ -151,7 +152,9 @@ type destination struct {
 	zeroLimit   bool   // its maximum length or its time to live is 0
 	restoring   bool   // it takes no copies until a restore has loaded it
 	stream      bool
+	lasting     bool   // it is not exclusive or auto-delete, and does not expire
 	holds       bool   // it is the queue of a delayed exchange
+	marksRoutes bool   // it holds, and all nodes can read schedule.MarkRouted
 	hashed      bool   // the messages that have this destination have passed a hash
 	ownerless   bool   // it gets its copies, and does not count as a route
 	delayed     bool   // the messages that have this destination have passed a delayed exchange
@@ -173,6 +176,7 @@ func newDestination(s *control.State, q *control.Queue) *destination {
 	d.zeroLimit = spec.Delivery.MaxLengthZero || spec.Delivery.MaxLengthBytesZero || spec.Delivery.TTLZero
 	d.restoring = spec.Restoring
 	d.stream = spec.Stream
+	d.lasting = spec.Lifetime == control.Lifetime{}
 	d.ownerless = control.RoutesOf(s).IsOwnerless(q.Metadata.UID)
 	if spec.IsExclusive() {
 		node, _ := s.Node(spec.Lifetime.Exclusive.Node) // the queue ends with its node

@@ -44,7 +44,7 @@ type Message struct {
 	former, served []*destination
 
 	passesDelays bool // it repeats a message that no delayed exchange has held; see retry.go
-	asIfDue      bool // it only finds the queues behind a delayed exchange; see checkBehindDelays
+	asIfDue      bool // it only finds the queues behind a delayed exchange; see behindDelay
 	mayBeHeld    bool // otherwise, the cluster has reached feature.DelayQueues
 	awaitsQueue  bool // a delayed exchange on its way has no queue yet
 

@@ -270,7 +270,7 @@ func TestQueueOfAnEndedExchangeExpires(t *testing.T) {
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		h := newHost(start(t, 1))
-		h.declare("q", true, nil)
+		h.declare("q", true, amqp091.Table{"x-expires": 3_600_000})
 		h.delayedAs("later", "fanout", true, nil)
 		h.Check(h.ch.QueueBind("q", "", "later", false, nil))
 		h.publisher(h.conn).store("later", "", delayedBy(0, 120_000))
@@ -390,11 +390,21 @@ func TestDueMessageWithoutARouteEndsByItsOrigin(t *testing.T) {
 				h.publisher(h.conn).storeDelayed("", "source", 0, 1)
 			}
 		}
+		losesRouteTo := func(spec control.QueueSpec) func(hostRig) {
+			return func(h hostRig) {
+				h.MakeQueue(h.prefix+"q", spec)
+				h.Check(h.ch.QueueBind("q", "key", "later", false, nil))
+				h.publisher(h.conn).storeDelayed("later", "key", 0, 1)
+				h.Check(h.ch.QueueUnbind("q", "key", "later", nil))
+			}
+		}
 		for name, c := range map[string]struct {
 			send  func(hostRig)
 			waits uint64
 		}{
 			"published": {func(h hostRig) { h.publisher(h.conn).storeDelayed("later", "key", 0, 1) }, 0},
+			"unbound":   {losesRouteTo(control.QueueSpec{}), 1},
+			"temporary": {losesRouteTo(control.QueueSpec{Lifetime: control.Lifetime{AutoDelete: true}}), 0},
 			"expired":   {diesBy(control.DeliveryPolicy{TTL: control.Duration(time.Second)}), 1},
 			"dropped":   {diesBy(control.DeliveryPolicy{MaxLengthZero: true}), 0},
 			"kept":      {diesBy(control.DeliveryPolicy{MaxLengthZero: true, KeepUnroutable: true}), 1},
@@ -416,6 +426,38 @@ func TestDueMessageWithoutARouteEndsByItsOrigin(t *testing.T) {
 			if live := h.delaysOf("later"); live.In != 1 || live.Present() != c.waits {
 				t.Errorf("%s: the exchange has got %d messages, and holds %d", name, live.In, live.Present())
 			}
+		}
+	})
+}
+
+// The messages also reach an exchange that never has a route for them.
+func TestDueMessagesOutlastAnUnbind(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		const kept = 1000
+		h := newHost(start(t, 1))
+		h.declare("q", true, nil)
+		h.declare("other", true, nil)
+		h.delayed("later", "q", "other")
+		h.delayed("never")
+		h.exchange("front", "fanout", "")
+		h.Check(h.ch.ExchangeBind("later", "", "front", false, nil))
+		h.Check(h.ch.ExchangeBind("never", "", "front", false, nil))
+		p := h.publisher(h.conn)
+		for n := range kept {
+			p.store("front", "q", delayedBy(n, 60_000))
+		}
+		h.Check(h.ch.QueueUnbind("q", "q", "later", nil))
+		time.Sleep(2 * time.Minute)
+		if later, never := h.delaysOf("later"), h.delaysOf("never"); later.Present() != kept || never.Present() != 0 {
+			t.Fatalf("the exchanges hold %d and %d messages", later.Present(), never.Present())
+		}
+		due := time.Now().Add(time.Second)
+		p.storeDelayed("later", "other", 0, 1)
+		h.expectAt(h.subscribe(h.ch, "other"), 0, due)
+		h.Check(h.ch.QueueBind("q", "q", "later", false, nil))
+		if d := h.expect(h.subscribe(h.ch, "q"), false, upTo(kept)...); len(d.Headers) != 1 {
+			t.Errorf("the last message has %v", d.Headers)
 		}
 	})
 }
