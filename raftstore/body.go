@@ -1,10 +1,12 @@
 package raftstore
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"sync/atomic"
 
+	"weida/fsync"
 	"weida/raftstore/internal/transfer"
 	"weida/segment"
 	"weida/wal"
@@ -43,10 +45,18 @@ func (e *groupEnv) newBodyWriter(refs *refs, n int64, refusal func() error) (*bo
 	ref := refs.allocate()
 	f, err := retryShortage(e.host, func() (*wal.BodyFile, error) { return e.log.NewBody(ref, n) })
 	if err != nil {
-		return nil, groupError(e.id, fmt.Errorf("body %v: %w", ref, storeError(err)))
+		return nil, groupError(e.id, fmt.Errorf("body %v: %w", ref, e.bodyError(err)))
 	}
 	f.Account(e.host.disk.spend)
 	return &bodyWriter{group: e, file: f, refusal: refusal}, nil
+}
+
+// bodyError is storeError for the file of a body. A read-only file system also fails the node, as in groupState.halt.
+func (e *groupEnv) bodyError(err error) error {
+	if errors.Is(err, fsync.ErrReadOnlyFS) {
+		e.host.o.Store.Flusher().Fail(err)
+	}
+	return storeError(err)
 }
 
 func (w *bodyWriter) Ref() BodyRef { return w.file.Ref() }
@@ -62,7 +72,7 @@ func (w *bodyWriter) Write(p []byte) (int, error) {
 	n, err := w.file.Write(p)
 	if err != nil {
 		w.push.Abort()
-		return n, storeError(err)
+		return n, w.group.bodyError(err)
 	}
 	w.push.Write(p)
 	return n, nil
@@ -75,7 +85,7 @@ func (w *bodyWriter) Finish(d Digest) error {
 	if err := w.file.Finish(d); err != nil {
 		w.state.Store(bodyGone) // the file was removed
 		w.push.Abort()
-		return storeError(err)
+		return w.group.bodyError(err)
 	}
 	w.push.Finish(d)
 	w.state.Store(bodyFinished)

@@ -41,7 +41,7 @@ func storeError(err error) error {
 	switch {
 	case errors.Is(err, fsync.ErrDiskFull):
 		return fmt.Errorf("%w: %w", ErrDiskFull, err)
-	case errors.Is(err, fsync.ErrPoisoned):
+	case errors.Is(err, fsync.ErrPoisoned), errors.Is(err, fsync.ErrReadOnlyFS):
 		return fmt.Errorf("%w: %w", ErrReadOnly, err)
 	}
 	return err

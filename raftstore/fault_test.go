@@ -229,6 +229,26 @@ func TestReadOnlyFileSystemFailsTheNodeAtAWrite(t *testing.T) {
 	}
 }
 
+// ErrReadOnly sends the producer of a replicated queue to the next leader.
+func TestReadOnlyFileSystemFailsTheNodeAtALargeBody(t *testing.T) {
+	for _, op := range []faultfs.Op{faultfs.OpCreate, faultfs.OpWrite} {
+		r := newRig(t)
+		m := newKV(t, "a")
+		r.open(1, m)
+		r.settle()
+		r.fs.Fail(faultfs.Match{Op: op}, 1, -1, syscall.EROFS)
+		w, err := m.group.NewBody(8 << 20)
+		if err == nil {
+			_, err = w.Write(make([]byte, 8<<20))
+			w.Abort()
+		}
+		if !errors.Is(err, ErrReadOnly) || !errors.Is(r.host.Err(), fsync.ErrReadOnlyFS) {
+			t.Errorf("after a failed %v, the body has %v, and the node %v", op, err, r.host.Err())
+		}
+		_ = r.host.Stop() // it reports the failure again
+	}
+}
+
 // A damaged log is refused with the place of the damage; the other groups open.
 func TestCorruptLogIsLocal(t *testing.T) {
 	r := newRig(t)
