@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"strings"
 
 	"weida/broker/control/feature"
 	"weida/broker/wire/routing"
@@ -259,6 +260,19 @@ func (s *State) WithPolicies(m Mutation) Mutation {
 type QueueEffect struct {
 	Before Queue
 	After  QueueSpec
+}
+
+// DefaultBounds returns the spec After without the lengths, attempts and history that the queue or a policy states.
+func (e *QueueEffect) DefaultBounds() QueueSpec {
+	spec, ofPolicies := e.After, e.After.pathsOfPolicies()
+	for _, one := range settings {
+		path := one.paths[0]
+		isBound := one.isMaxLength() || path == "delivery.maxAttempts" || strings.HasPrefix(path, "history.")
+		if isBound && (one.in(ofPolicies) || !one.in(e.Before.taken().Fields)) {
+			(&option{setting: one}).copy(&spec, new(QueueSpec))
+		}
+	}
+	return spec
 }
 
 // ExchangeEffect is the same for an exchange. A standard exchange that is not stored yet has no uid.

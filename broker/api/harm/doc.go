@@ -5,7 +5,7 @@
 // have no rules of their own. It refuses a change with harms unless the request has yes=1. With review=1 it only lists
 // them. A command reviews all its changes, asks once, and then consents only to the kinds of harm that it has shown for
 // each. Requests from AMQP and from RabbitMQ's API are their own consent. So are purge, remove and unbind for the
-// things that they name.
+// things that they name. A policy names no bound of a queue's defaults, so RabbitMQ's API asks OfDefaults.
 //
 // A policy, a client or a repeated resource can change the harms of a later manifest. For such an input the node
 // applies the manifests to a copy of its registry, and judges each there. A refusal thus comes before the first change.

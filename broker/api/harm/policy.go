@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"strings"
+	"sync"
 	"time"
 
 	"weida/broker/api/status"
@@ -39,6 +40,26 @@ func (j *judge) definition(m *control.Mutation) {
 		}
 		about("exchange/"+e.Before.Metadata.Name, later, func(one *judge) { one.exchange(&e.Before, &e.After) })
 	}
+}
+
+// OfDefaults returns what the bounds of a queue's defaults do to its present messages, once a policy no longer replaces
+// those bounds. A time to live from defaults spares them. live is as Facts.Live, and is called only if it matters.
+func OfDefaults(e *control.QueueEffect, live func() *status.Live) []status.Harm {
+	c := queueChange{new(judge), e.Before.Spec, e.DefaultBounds(), sync.OnceValue(live)}
+	if was := &c.before.Delivery; was.RejectPublish || was.RejectPublishDLX { // the end of that refusal is named
+		*was = control.DeliveryPolicy{MaxAttempts: was.MaxAttempts}
+	}
+	c.length()
+	c.attempts()
+	if c.after.Stream && c.after.KeepsLessHistory(c.before) {
+		if live := c.live(); live != nil && (live.History == nil || live.History.Messages == 0) {
+			return nil
+		} else if live != nil && live.History.Bytes <= c.after.History.Bytes {
+			c.after.History.Bytes = 0
+		}
+		c.history()
+	}
+	return c.Harms
 }
 
 // laterLimits names the values of a spec that remove, refuse, delay or reroute messages beyond an earlier spec.

@@ -9,9 +9,12 @@ import (
 	"weida/broker/access"
 	"weida/broker/admin/httpapi"
 	"weida/broker/api/adminclient"
+	"weida/broker/api/harm"
+	"weida/broker/api/status"
 	"weida/broker/control"
 	"weida/broker/control/feature"
 	"weida/broker/endpoint"
+	"weida/broker/wire"
 	"weida/internal/host/wait"
 )
 
@@ -87,15 +90,46 @@ func (s *Scope) update(ctx context.Context, m *adminclient.Manifest, version uin
 // checkPolicy returns a refusal if a queue cannot take the values that the mutation of a policy gives it.
 func (s *Scope) checkPolicy(ctx context.Context, m *control.Mutation) error {
 	var queues []control.QueueEffect
+	var computed bool
 	s.Read(func(state *control.State) {
-		if state.ClusterVersion() < feature.ComputedPolicies {
-			queues, _ = state.PolicyEffects(m)
-		}
+		queues, _ = state.PolicyEffects(m)
+		computed = state.ClusterVersion() >= feature.ComputedPolicies
 	})
 	return Each(queues, func(e *control.QueueEffect) error {
-		_, err := s.checkRemovals(ctx, e)
+		err := s.checkDefaults(ctx, m.Name, e)
+		if err == nil && !computed {
+			_, err = s.checkRemovals(ctx, e)
+		}
 		return err
 	})
+}
+
+// checkDefaults refuses a change of a definition that leaves present messages to a bound of their queue's defaults.
+func (s *Scope) checkDefaults(ctx context.Context, definition string, e *control.QueueEffect) (err error) {
+	name := e.Before.Metadata.Name
+	harms := harm.OfDefaults(e, func() (live *status.Live) {
+		live, err = s.liveOf(ctx, name)
+		return live
+	})
+	if err != nil || len(harms) == 0 {
+		return err
+	}
+	return mismatch("the queue %.160q would get a bound from its defaults: %s. Empty the queue first, or state that "+
+		"bound in a policy first. Or change the definition %q with `weida delete` or `weida apply`, which ask for "+
+		"consent", name, harms[0].Text, definition)
+}
+
+// liveOf returns the counts of a queue's leader. A queue that has been deleted meanwhile counts as empty.
+func (s *Scope) liveOf(ctx context.Context, name string) (*status.Live, error) {
+	api := adminclient.Over(httpapi.InProcess{Handler: s.Admin, Caller: s.asNode(s.From).caller, From: s.From})
+	described, err := api.Queue(ctx, name)
+	switch {
+	case adminclient.HasCode(err, wire.NoSuchResource) || (err == nil && described.Metadata.DeletionTimestamp != 0):
+		return new(status.Live), nil
+	case err != nil || described.Live == nil:
+		return nil, Unavailable("no leader of the queue %.160q says which messages it has", name)
+	}
+	return described.Live, nil
 }
 
 // applyPolicies gives the resources the values of their policies that they lack. It goes on after an error, and
@@ -157,13 +191,11 @@ func (s *Scope) checkRemovals(ctx context.Context, e *control.QueueEffect) (cuts
 	if !lowersTTL && !cuts {
 		return false, nil
 	}
-	subject := fmt.Sprintf("the queue %.160q", e.Before.Metadata.Name)
-	api := adminclient.Over(httpapi.InProcess{Handler: s.Admin, Caller: s.asNode(s.From).caller, From: s.From})
-	described, err := api.Queue(ctx, e.Before.Metadata.Name)
-	if err != nil || described.Live == nil {
-		return false, Unavailable("no leader of %s says which messages it has", subject)
+	live, err := s.liveOf(ctx, e.Before.Metadata.Name)
+	if err != nil {
+		return false, err
 	}
-	live, limits := described.Live, e.After.History
+	subject, limits := fmt.Sprintf("the queue %.160q", e.Before.Metadata.Name), e.After.History
 	deletes := lowersTTL && live.OldestAgeSeconds >= time.Duration(e.After.Delivery.TTL).Seconds()
 	if kept := live.History; cuts && kept != nil && kept.Messages > 0 {
 		deletes = (limits.Age != 0 && kept.OldestAgeSeconds >= time.Duration(limits.Age).Seconds()) ||

@@ -292,3 +292,71 @@ func TestDeletedPolicyLeavesNoMessageToAShorterDefault(t *testing.T) {
 		}
 	})
 }
+
+func TestEndOfAPolicyLeavesNoMessageToABoundOfTheDefaults(t *testing.T) {
+	const put, remove = `PUT policies/%2F/p {"pattern":"^q$","definition":`, "DELETE policies/%2F/p"
+	length := control.DefaultValues{Delivery: control.DeliveryPolicy{MaxLength: 5}}
+	for name, c := range map[string]struct {
+		defaults   control.DefaultValues
+		high, same string // keys of the policy
+	}{
+		"length":   {length, `"max-length":100`, `"max-length":5`},
+		"overflow": {length, `"max-length":100,"overflow":"reject-publish"`, `"max-length":5`},
+		"bytes": {
+			control.DefaultValues{Delivery: control.DeliveryPolicy{MaxLengthBytes: 5}},
+			`"max-length-bytes":100000`, `"max-length-bytes":5`,
+		},
+		"attempts": {
+			control.DefaultValues{Delivery: control.DeliveryPolicy{MaxAttempts: 2}},
+			`"delivery-limit":100`, `"delivery-limit":1`,
+		},
+		"history": {
+			control.DefaultValues{History: control.HistoryLimits{Age: control.Duration(time.Hour)}},
+			`"max-age":"7D"`, `"max-age":"1h"`,
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			run(t, 1, func(r rig) {
+				spec, kind := control.QueueDefaultsSpec{Match: "*", Queue: c.defaults}, "quorum"
+				if name == "history" {
+					spec, kind = control.QueueDefaultsSpec{Match: "*", Stream: c.defaults}, "stream"
+				}
+				r.applyManifest(control.KindQueueDefaults, "d", spec)
+				app, high := r.connect("root", "/"), put+"{"+c.high+"}}"
+				r.do(high, `PUT queues/%2F/q {"durable":true,"arguments":{"x-queue-type":"`+kind+`"}}`)
+				r.do(remove, high) // the queue is empty
+				app.publish("q", 20)
+				if name == "attempts" {
+					d, _, err := app.ch.Get("q", false)
+					r.Check(err)
+					r.Check(d.Reject(true))
+				}
+				time.Sleep(time.Second)
+				r.unchanged(func() {
+					for _, line := range []string{
+						remove, put + `{"queue-leader-locator":"balanced"}}`, strings.Replace(high, "^q$", "^other$", 1),
+						`PUT policies/%2F/above {"pattern":"q","priority":9,"definition":{"queue-leader-locator":"balanced"}}`,
+					} {
+						r.ask("root", line).has(400, "its defaults", "which ask for consent")
+					}
+				})
+				r.do(put+"{"+c.same+"}}", remove)
+			})
+		})
+	}
+}
+
+// RabbitMQ drops these messages too.
+func TestEndOfAPolicyLeavesMessagesToALowerPolicy(t *testing.T) {
+	run(t, 1, func(r rig) {
+		r.applyDefaults("*", control.DeliveryPolicy{MaxLength: 5})
+		r.do(`PUT policies/%2F/low {"pattern":"q","definition":{"max-length":10}}`,
+			`PUT policies/%2F/high {"pattern":"q","priority":1,"definition":{"max-length":100}}`)
+		app := r.connect("root", "/")
+		app.fill("q", 20, nil)
+		r.do("DELETE policies/%2F/high")
+		if n := app.ready("q"); n != 10 {
+			r.T.Errorf("%d messages are left, want 10", n)
+		}
+	})
+}
