@@ -30,7 +30,7 @@ func (s *queueRoutes) leverRoutes() []httpapi.Route {
 		}),
 		httpapi.JSON(func(c *httpapi.Call) (status.PauseResponse, error) { return s.pause(c, "resume") }, httpapi.Route{
 			Method: "POST", Path: "/v1/queues/{name}/resume", Needs: httpapi.QueueAdmin,
-			Summary: "end the pause of a queue", Params: []httpapi.Param{paramDryRun},
+			Summary: "end the pause of a queue", Params: []httpapi.Param{paramDryRun, paramYes},
 		}),
 		httpapi.JSON(s.closeConsumer, httpapi.Route{
 			Method: "POST", Path: "/v1/queues/{name}/close-consumer", Needs: httpapi.QueueAdmin,
@@ -58,6 +58,14 @@ func (s *queueRoutes) pause(c *httpapi.Call, verb string) (a status.PauseRespons
 			httpapi.Quoted(exchange), wording.ShellQuote(exchange))
 	}
 	r := status.PauseRequest{Resume: verb == "resume", For: length, DryRun: dry}
+	if r.Resume && !dry {
+		var q control.Queue
+		s.node.ReadState(func(state *control.State) { q, _ = state.Queue(c.Name) })
+		v, err := s.judge(c, harm.Change{Resume: &q})
+		if err := cmp.Or(err, requireConsent(c, v.Harms)); err != nil {
+			return a, err
+		}
+	}
 	a, err = changeQueue(s, c, func(ctx context.Context, uid uint64) (status.PauseResponse, error) {
 		return s.node.Pause(ctx, uid, r)
 	})

@@ -19,7 +19,7 @@ func pauseOf(s *queue.State, now uint64) *status.Pause {
 	if !paused {
 		return nil
 	}
-	p := &status.Pause{Seconds: float64(now-min(since, now)) / 1000}
+	p := &status.Pause{Seconds: float64(now-min(since, now)) / 1000, Ownerless: s.LostOwner()}
 	if until != 0 {
 		p.LeftSeconds = float64(max(until-min(until, now), 1)) / 1000
 	}
@@ -90,6 +90,9 @@ func (l ledQueue) pauseNotes() (notes []string) {
 	}
 	if l.q.Exclusive().Node != "" {
 		notes = append(notes, "the queue is exclusive, and still ends with its connection")
+	} else if l.q.Policy().AutoDelete != 0 {
+		notes = append(notes, "the queue is auto-delete: if its last consumer leaves, it ends with its messages after "+
+			"the pause")
 	}
 	return notes
 }

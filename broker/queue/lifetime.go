@@ -94,8 +94,11 @@ func (s *State) Abandoned() bool {
 
 // Ownerless reports whether an auto-delete queue has lost its last consumer. It is false while the queue is paused,
 // and if a client has declared the queue since.
-func (s *State) Ownerless() bool {
-	return s.lifetime.consumed && !s.lifetime.redeclared && s.subs.consumers == 0 && !s.pause.active()
+func (s *State) Ownerless() bool { return s.LostOwner() && !s.pause.active() }
+
+// LostOwner is Ownerless, and also holds during a pause.
+func (s *State) LostOwner() bool {
+	return s.lifetime.consumed && !s.lifetime.redeclared && s.subs.consumers == 0
 }
 
 // endIf ends a queue that meets the conditions of a deletion.

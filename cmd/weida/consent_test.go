@@ -24,7 +24,7 @@ var commandEffects = map[string]string{
 	"apply": asks, "create": asks,
 	"apply-defaults": asks, "delete": asks, "unbind": asks, "purge": asks, "remove": asks, "move": asks,
 	"redrive": asks, "replay": asks, "restore": asks, "unsubscribe": asks, "close consumer": asks,
-	"close connection": asks, "client revoke": asks, "quorum recover": asks, "dev": asks,
+	"close connection": asks, "client revoke": asks, "quorum recover": asks, "dev": asks, "resume": asks,
 
 	"get": onlyReads, "describe": onlyReads, "diff": onlyReads, "export": onlyReads, "import": onlyReads,
 	"import rabbitmq": onlyReads, "route": onlyReads, "status": onlyReads, "login": onlyReads, "logout": onlyReads,
@@ -41,7 +41,7 @@ var commandEffects = map[string]string{
 	"node add": onlyAdds, "client add": onlyAdds, "client token add": onlyAdds, "client https": onlyAdds,
 	"key new": onlyAdds, "tls init": onlyAdds,
 
-	"sub": byName, "retire": byName, "pause": byName, "resume": byName, "close reader": byName,
+	"sub": byName, "retire": byName, "pause": byName, "close reader": byName,
 	"client rotate": byName, "client token revoke": byName, "client password set": byName,
 	"client password revoke": byName, "client limit": byName, "quorum acknowledge-loss": byName, "tls issue": byName,
 

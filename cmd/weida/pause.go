@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -68,8 +69,13 @@ func newResume() *cobra.Command {
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: completeNames(control.KindQueue),
 	}
+	yes := yesFlag(cmd)
 	return runWithAdmin(cmd, func(a *adminclient.Client, args []string, asJSON bool) error {
-		r, err := a.Resume(cmd.Context(), args[0])
+		var r *status.PauseResponse
+		err := withConsent(cmd.Context(), *yes, "Resume all the same?", func(ctx context.Context) (err error) {
+			r, err = a.Resume(ctx, args[0])
+			return err
+		})
 		return printResult(r, err, asJSON, func(r *status.PauseResponse) error {
 			result := "resumed"
 			if !r.WasPaused {

@@ -2908,6 +2908,11 @@ paths:
         description: 1 returns what would happen, and changes nothing
         schema:
           type: string
+      - name: "yes"
+        in: query
+        description: 1 makes the change although it destroys or weakens something
+        schema:
+          type: string
       - name: X-Weida
         in: header
         required: true
@@ -9535,6 +9540,8 @@ components:
           type: number
         leftSeconds:
           type: number
+        ownerless:
+          type: boolean
       required:
       - seconds
     PauseResponse:

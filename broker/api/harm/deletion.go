@@ -79,6 +79,20 @@ func (r *removal) endQueue(q *control.Queue, live *status.Live) {
 	r.removeBindings(slices.Collect(r.routes.To(q.Metadata.UID, "", "")), othersRely)
 }
 
+// resume judges the end of a pause, which may be all that keeps an auto-delete queue.
+func (j *judge) resume(q *control.Queue) {
+	if !q.Spec.Lifetime.AutoDelete {
+		return
+	}
+	switch live := j.Live(q); {
+	case live == nil:
+		j.harm(status.HarmMessages, "it is auto-delete, and may end with its messages; its leader gives no count")
+	case live.Pause != nil && live.Pause.Ownerless && live.Present() > 0:
+		j.harm(status.HarmMessages, "it is auto-delete and has lost its last consumer, so it ends with up to %s; to keep "+
+			"them, start a consumer or move them first", countOfMessages(live.Present()))
+	}
+}
+
 // deleteDelayed judges the loss of the messages that wait in an exchange which a user deletes.
 func (j *judge) deleteDelayed(exchange string) {
 	q, exists := j.State.Queue(routing.DelayQueue(exchange))

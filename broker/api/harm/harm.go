@@ -19,6 +19,7 @@ type Change struct {
 	Unbind     *control.Bind
 	Transfer   *Transfer
 	Return     *Return
+	Resume     *control.Queue // the end of its pause
 }
 
 // Facts are what a change is judged by. A Transfer and a Return need none.
@@ -59,6 +60,8 @@ func Judge(c Change, f Facts) Verdict {
 		j.transfer(c.Transfer)
 	case c.Return != nil:
 		j.returns(c.Return)
+	case c.Resume != nil:
+		j.resume(c.Resume)
 	}
 	return j.Verdict
 }

@@ -9,6 +9,7 @@ import (
 type Pause struct {
 	Seconds     float64 `json:"seconds"`               // since it began
 	LeftSeconds float64 `json:"leftSeconds,omitempty"` // until it ends; 0 if only a resume ends it
+	Ownerless   bool    `json:"ownerless,omitempty"`   // only the pause keeps this auto-delete queue
 }
 
 // String describes the pause for people.

@@ -42,8 +42,8 @@ export function resumeQueue({ metadata: { name }, live }) {
     title: `Resume ${name}?`,
     content: el("p", "Consumers get messages again. ", live && `Ready at the last count: ${format.count(live.ready)}.`),
     submit: "Resume",
-    async action() {
-      await request("POST", queuePath(name, "resume"));
+    async action(dialog) {
+      await request("POST", queuePath(name, "resume"), { query: dialog.consent });
       return `Resumed ${name}.`;
     },
   });

@@ -168,3 +168,36 @@ func TestLookBesideAConsumerTakesNotItsPlace(t *testing.T) {
 		}
 	})
 }
+
+func TestResumeThatEndsAQueueWithMessagesNeedsConsent(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r := start(t, 1)
+		api, conn := r.Admin(0), r.connect(0)
+		for _, name := range []string{"owned", "empty", "full"} {
+			ch := r.channel(conn)
+			r.Check(errorOf(ch.QueueDeclare(name, false, true, false, false, nil)))
+			r.subscribe(ch, name)
+			r.Check(errorOf(api.Pause(r.Ctx, name, 0)))
+			if name != "empty" {
+				r.publisher(conn).store("", name, numbered(0))
+			}
+			if name != "owned" {
+				r.Check(ch.Close())
+			}
+		}
+		time.Sleep(time.Minute)
+		r.Check(errorOf(api.Resume(r.Ctx, "owned")))
+		r.Check(errorOf(api.Resume(r.Ctx, "empty")))
+		if _, err := api.Resume(r.Ctx, "full"); !adminclient.HasCode(err, wire.NeedsConsent) {
+			t.Fatalf("the resume ends with %v", err)
+		}
+		time.Sleep(time.Minute)
+		if live := r.Live("full"); live.Ready != 1 || live.Pause == nil {
+			t.Errorf("the queue has %d messages and the pause %v", live.Ready, live.Pause)
+		}
+		r.Check(errorOf(api.Resume(adminclient.WithConsent(r.Ctx), "full")))
+		time.Sleep(time.Minute)
+		r.wantException(errorOf(declarePassive(r, conn, "full")), amqp091.NotFound, "full")
+	})
+}
