@@ -84,7 +84,7 @@ func (j *judge) strandDelayed(exchange string) {
 	if !exists {
 		return
 	}
-	const text = "exchange/%s delivers no delayed message that no binding matches any more, and drops those of AMQP; " +
+	const text = "exchange/%s delivers no delayed message that no binding matches any more, and may drop those of AMQP; " +
 		"it has %s"
 	switch live := j.Live(&q); {
 	case live == nil:
