@@ -59,6 +59,7 @@ type backlog struct {
 	progress time.Time     // guarded by mu; the last answer, or the arrival of the first copy after it
 	probed   time.Time     // guarded by mu; the first probe since the last answer of the queue or its leader; or zero
 	used     time.Time     // guarded by mu; the arrival of the last copy
+	wide     *Message      // guarded by mu; the last wide message, until closeIfUnused has seen it complete
 	refusal  *wire.Error   // guarded by mu; the answer to new copies while the queue is unavailable
 	closed   bool          // guarded by mu
 }
@@ -79,6 +80,9 @@ func (b *backlog) add(c messageCopy) bool {
 		b.count++
 		b.bytes += c.size()
 		b.grace = max(b.grace, c.grace())
+		if len(c.queues) >= wideMin {
+			b.wide = c.Message
+		}
 	}
 	b.mu.Unlock()
 	switch {
@@ -220,9 +224,16 @@ func (b *backlog) review(now time.Time) time.Duration {
 }
 
 // closeIfUnused closes an empty backlog at which no copy has arrived for a time, and reports whether it is closed.
+// That time begins when a wide message is complete, because its publisher may wait for that before it sends the next.
 func (b *backlog) closeIfUnused(d time.Duration) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	if b.wide != nil {
+		b.used = time.Now()
+		if b.wide.left.Load() == 0 {
+			b.wide = nil
+		}
+	}
 	b.closed = b.closed || b.count == 0 && time.Since(b.used) >= d
 	return b.closed
 }

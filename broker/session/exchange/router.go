@@ -69,6 +69,7 @@ type Router struct {
 	follower    follower
 	outdated    outdated
 	waker       waker
+	slots       chan struct{} // see takeSlot
 	finder      finder        // of all senders; used only within o.Read
 	stopped     atomic.Uint64 // messages that were refused with ErrStopped
 	unconfirmed atomic.Uint64 // messages that were refused because the bindings may be old
@@ -85,7 +86,7 @@ type Router struct {
 
 // NewRouter returns a router. The caller must close it.
 func NewRouter(o Options) *Router {
-	r := &Router{o: o, targets: make(map[targetKey]*target)}
+	r := &Router{o: o, targets: make(map[targetKey]*target), slots: make(chan struct{}, slotsMax)}
 	r.ctx, r.cancel = context.WithCancel(context.Background())
 	r.outdated.router = r
 	r.follower = follower{

@@ -34,6 +34,8 @@ type target struct {
 	queue   *destination
 	probing atomic.Bool // a probe of check is under way
 	turns   turns
+	paced   bool   // run begins with takeSlot
+	free    func() // frees that slot
 
 	refusing sync.Mutex // see refuseAll
 }
@@ -46,9 +48,11 @@ func newTarget(r *Router, key targetKey, first messageCopy) *target {
 	}
 	t := &target{
 		router: r, key: key, queue: q, backlog: backlog{timing: times, added: make(chan struct{}, 1), used: time.Now()},
+		free: func() {},
 	}
 	if n := len(first.queues); n >= wideMin {
 		t.opening = min(time.Duration(n)*openingTime, copyTimeMax)
+		t.paced = !q.isExclusive() // an exclusive queue is never dormant
 	}
 	return t
 }
@@ -62,6 +66,10 @@ var (
 // run serves the backlog with one producer after the other, until the target is unused or the router closes.
 func (t *target) run() {
 	defer t.router.forget(t)
+	if t.paced {
+		t.free = t.takeSlot()
+		defer t.free()
+	}
 	for t.router.ctx.Err() == nil && !t.closeIfUnused(t.idle) {
 		ctx, cancel := context.WithCancelCause(t.router.ctx)
 		join := wait.Repeat(ctx, 0, func() time.Duration { return t.check(ctx, cancel) })
@@ -200,6 +208,7 @@ func (t *target) sendNext(ctx context.Context, p *client.Producer, first bool) b
 			if r.Outcome != client.OK && errors.Is(context.Cause(ctx), errUnavailable) {
 				r = t.afterPatience(r)
 			}
+			t.free()
 			t.release(c, r.Outcome != client.Indeterminate)
 			t.finish(c, r, p.Err)
 		})
