@@ -25,6 +25,11 @@ const (
 //
 //	Transport ─┬─ frames ───────────▶ events ─┬─▶ staged ─▶ entries at the input gate, repairs, install
 //	           └─ streams ▶ receiver ─┘       └─▶ fetcher ─▶ responses to other replicas' requests
+//
+// A leader sends an inline or medium body when it writes the body's entry. It pushes a large body while the client is
+// still sending it. A follower stages a body until its entry arrives, and accepts it only if the length and the digest
+// match the commit record. It requests a missing body from the leader, and then from the other members. If the body is
+// settled and deleted, the leader says so, and the follower stores a tombstone.
 type bodyReplicator struct {
 	bodyReplicatorOptions
 	events   transfer.EventQueue

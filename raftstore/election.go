@@ -12,6 +12,19 @@ import "math"
 // The voters of a group agree on an order without messages (ranking), and the first campaigns at once. A replica raises
 // its term only while it holds one of its node's slots. A pre-vote writes nothing, so it keeps its slot only briefly,
 // and a group that cannot elect delays no other.
+//
+// The election handles these cases:
+//
+//   - A voter ignores the pre-vote, because it has yet to learn that the leader is down. The pre-vote is repeated.
+//   - The first voter lacks entries. A voter with a better log campaigns when it sees the pre-vote.
+//   - The first voter stays silent. The next voter campaigns in its turn. After a start, it leaves the planned leader
+//     an election timeout.
+//   - Two voters campaign at once. The one with the worse log, or else the higher id, defers.
+//   - A client waits at another node. That replica asks the first voter to campaign. The voters then wait for a busy
+//     node for one election timeout instead of backlogTimeouts.
+//   - Only one follower believes that the leader is down. The others ignore its pre-vote. They wake a quiescent leader,
+//     so that they do not time out.
+//   - A majority of the nodes is down. A pre-vote then takes no slot.
 
 const (
 	// preVoteTicks is how long a pre-vote keeps its slot. During the first election timeout it is also the pause before
@@ -202,6 +215,9 @@ func (e *election) randomTimeout() int64 {
 
 // preVoteGranted reports whether Raft may count a granted pre-vote, and so raise the term. If no slot is free, the
 // replica waits for one and then repeats the pre-vote, which keeps that slot for an election timeout.
+//
+// That repeat goes before idle groups. An election therefore ends even if every response takes longer than
+// preVoteTicks.
 func (e *election) preVoteGranted(now int64) bool {
 	if e.phase != preVoting {
 		return false

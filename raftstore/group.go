@@ -23,6 +23,8 @@ type (
 // Group is one ordered, durable log of commands with bodies. A one-replica queue, a replicated queue and the control
 // group all have this interface. Any goroutine may call its methods. Only the readers and writers of bodies wait for a
 // disk or a peer.
+//
+// A BodyReader or a BodyWriter belongs to one goroutine at a time.
 type Group interface {
 	// Propose hands a batch to the group. It never blocks, and owns the batch and its buffers until Batch.Free. Exactly
 	// one of Machine.Appended and Machine.Dropped follows. On an error the batch was not taken: ErrFull, ErrTooLarge,

@@ -8,8 +8,8 @@ import (
 	"weida/wal"
 )
 
-// shardGroup is a group as its shard sees it: an *owner or a *replica. The numbers are the steps of a round, which the
-// package comment describes.
+// shardGroup is a group as its shard sees it: an *owner or a *replica. The numbers are the steps of a round, which
+// shard.round lists.
 type shardGroup interface {
 	common() *groupBase
 	advance()                                // 2. takes the results of flushes and tasks
@@ -68,6 +68,8 @@ func (e *groupEnv) submit(run func() error, result *taskResult) {
 }
 
 // groupBase connects the parts of a group that do not depend on consensus. An owner and a replica embed it.
+//
+// A part refers to the groupEnv and to the other parts that it needs, never to the group.
 type groupBase struct {
 	*groupEnv
 	// ownEnv and ownHandle are the memory of groupEnv and its handle. Here they share a page with the parts.

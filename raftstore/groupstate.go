@@ -14,6 +14,10 @@ import (
 //	running ⇄ blocked     for a while, by a job of the log or by a full disk (writeBlock)
 //	   ├────▶ halted      by a failure, until the group is opened again
 //	   └────▶ stopping ─▶ closing ─▶ closed ─▶ finished, whether it is halted or not (groupPhase)
+//
+// On a full disk, proposals are refused and appends from peers are dropped. Both resume when there is free space. A
+// failed write or flush halts the group. It is never retried, because the kernel may have lost the data. A halted group
+// still serves bodies, and a halted leader tells the others to elect a successor.
 type groupState struct {
 	*groupEnv
 	inbox  *inbox

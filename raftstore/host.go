@@ -19,6 +19,9 @@ import (
 
 // Host runs the groups of one node on its shards. It is safe for concurrent use. A host is driven either by Start or by
 // Step and Tick, never by both.
+//
+// After NewHost, call OpenOwner, OpenReplica and Start in any order. A simulation calls Step and Tick instead of Start,
+// and the host then starts no goroutine. Close the store after Stop.
 type Host struct {
 	o         HostOptions
 	shards    []*shard

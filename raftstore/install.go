@@ -21,6 +21,8 @@ import (
 // so that Raft and the log switch to the snapshot in one step.
 //
 // The log keeps the fetched bodies after an abort or a crash, so the next install fetches only the rest.
+//
+// It does not keep them if the disk was full.
 type install struct {
 	snapshot   *transfer.Snapshot
 	phase      installPhase

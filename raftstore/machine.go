@@ -9,6 +9,8 @@ import (
 
 // Machine is the deterministic state machine that a group drives, with the sessions around it. It is called on the
 // group's shard, one call at a time, and must not block.
+//
+// It may call its group's Propose, Release, NewBody, OpenBody and Status, but not Stop.
 type Machine interface {
 	// Attach is called once, before Restore and the first Apply, on the goroutine that opens the group. The replay may
 	// already call Group.Release.

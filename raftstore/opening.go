@@ -9,6 +9,8 @@ import (
 // A node with many groups links to its peers before it has opened them all. It announces that with a bit beside the
 // state of its disk. Idle groups treat such a node as down: they neither campaign with it nor stay awake for it. Only
 // groups that are in use therefore send it messages, and it opens those first.
+//
+// The node also reports that it is not ready, so that a rolling restart does not stop the next node too early.
 
 // openingChanged is announced in place of a peer that has begun or ended opening its groups. If the peer itself were
 // announced, the followers of its leaders would forget them.

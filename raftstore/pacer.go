@@ -21,6 +21,10 @@ import (
 //	at a limit, and much slower than a majority  go on        are skipped; it requests them
 //	more than two windows behind                 go on        are skipped; it requests them
 //	down                                         go on
+//
+// The window protects the follower's memory, and windowBudget does so over all groups. The backlog protects the
+// leader's send buffer. Bodies arrive in the order of the log, so a follower knows which ones were skipped. Once it is
+// within a window again, the leader resumes sending.
 
 const (
 	// windowMax is a group's window, in the units of pacingCost. With one more entry it fits a follower's event queue,

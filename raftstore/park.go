@@ -15,6 +15,20 @@ import (
 //	work ─▶ idle ─▶ waits in its shard's parkQueue ─▶ has its turn ─▶ parked
 //
 // Work begins this anew. All times are ticks of the host.
+//
+// The log that has been idle longest goes first. On a loaded node, a queue that gets a message every few seconds
+// therefore makes no idle writes. A saturated disk counts as load. No turn is needed for the flush or the flag of
+// written entries, for work that frees space, or for the commit index of the control log.
+//
+// These are the device requests of one replica for a small message that shares none of them, without a redo file:
+//
+//	write                     when                                                requests
+//	the publish and its body  before the confirmation                             1
+//	the settle                with the queue's next entry, or alone               0 or 1
+//	a journal commit          in a round with syncfs, at the first write to a     2 or more, shared
+//	                          block, and to renew a transaction id                by the round's logs
+//	commit index and promise  when the log parks                                  1, and a commit
+//	a checkpoint              after the log has parked                            1, and two commits
 
 const (
 	// idleLogsBurst is how many logs of a node may get their turn at once, and in each tick without load.

@@ -341,6 +341,10 @@ func (p *repairer) snapshotCommitted(i Index) {
 
 // noteLacking records that a node has no readable copy of some bodies. The requests go on, so a copy that the node gets
 // later arrives here too.
+//
+// In a group with a history, a committed body counts as lost if the leader's copy is corrupt and every other member has
+// answered so. A tombstone then replaces it. Silence and a failed read are no such answer. They void the earlier
+// answers, and so does a change of members. An older copy counts as readable, and so does one that waits to be written.
 func (p *repairer) noteLacking(n NodeID, refs []BodyRef) {
 	for _, m := range p.open {
 		if slices.Contains(refs, m.Ref) && !slices.Contains(m.lacking, n) && m.end == (segment.Position{}) {

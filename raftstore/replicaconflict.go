@@ -15,6 +15,8 @@ import (
 //	                                                            └─▶ the leader loses its quorum, and another is elected
 //
 // Only replicas whose logs agree with the leader's confirm it. The ask and the report are those of a recovery.
+//
+// If no side has a majority, all replicas stay open, the group has no leader, and the status names both sides.
 
 // leaderTerm names one leadership.
 type leaderTerm struct {

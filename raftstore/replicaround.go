@@ -13,7 +13,7 @@ import (
 	"weida/wal"
 )
 
-// This file holds a replica's part of a round, in the order of the steps in the package comment.
+// This file holds a replica's part of a round, in the order of the steps of shard.round.
 
 // advance is step 2: it sends the responses whose appends and hard state have become durable.
 func (r *replica) advance() {

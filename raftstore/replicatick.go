@@ -53,6 +53,13 @@ func (r *replica) repeatsStop() bool {
 }
 
 // nextTick returns when the replica needs a tick, or 0. A message that takes its usual time causes none.
+//
+//	state                                                    next tick
+//	it has a repair, a missing body or other work to retry   the next one
+//	it is quiescent                                          none; the beats of nodes replace it (liveness.go)
+//	it has no leader                                         when its election has a step to take
+//	it leads                                                 after two ticks; it then quiesces if nothing is left
+//	it follows                                               after its patience, and then each one
 func (r *replica) nextTick() int64 {
 	q, t, next := &r.quiescer, &r.timer, r.now+1
 	switch {

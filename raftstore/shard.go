@@ -12,6 +12,9 @@ import (
 
 // shard runs a share of the host's groups. Only its rounds call their machines and their Raft nodes, and append to
 // their logs.
+//
+// Other goroutines only fill a group's inbox and its receiveQueue, and wake the shard. They also compute the digests of
+// proposals and decode frames, so a round does neither.
 type shard struct {
 	host   *Host
 	id     int
@@ -99,7 +102,18 @@ func (s *shard) tick() {
 }
 
 // round performs one round and reports whether there was any work. It never waits for a write, a flush, a worker or a
-// peer. The package comment lists the steps.
+// peer.
+//
+//	1  drain     collect the groups that have proposals, messages, finished flushes or tasks, or a deadline
+//	2  advance   take the results of flushes and tasks; release the Raft responses that waited for them
+//	3  append    step messages that pass the input gate; write proposals as entries, each with its bodies
+//	4  answer    call Machine.Appended or Machine.Dropped
+//	5  send      send one exchange per peer, bodies before entries; then start the writes, and flushes after them
+//	6  apply     call Machine.Apply for committed entries
+//	7  report    call Machine.Moved; return buffers to the proposers
+//	8  begin     give slow work to workers: hard state, a new segment, a snapshot, closing the log
+//
+// A group skips the steps that its work in this round (workSet) cannot affect.
 func (s *shard) round() bool {
 	// 1. Collect the groups that have work.
 	ticked, flushed := s.drain()

@@ -35,6 +35,9 @@ const (
 //
 // A pass has to free more than it costs. A snapshot names every live body outside a history, so the least gain grows
 // with their number. All times are ticks of the host.
+//
+// A group also looks at once after 16 MiB of appends that settle nothing. On a busy disk of which a quarter is free, it
+// waits until it can free spaceBusyBytes.
 type spaceReclaimer struct {
 	due     int64 // of the next step; 0 for none
 	changed bool  // since the last step

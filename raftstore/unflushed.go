@@ -34,6 +34,8 @@ type unflushedFlag struct {
 
 // flagLingerTimes × HostOptions.ParkTicks is how long a group keeps the flag if its written entries come with pauses.
 // Otherwise each of them would wait for a flush, and cost two writes of the hard state.
+//
+// A pause counts if the next entry comes within that time. Without such pauses, the flag is cleared after ParkTicks.
 const flagLingerTimes = 10
 
 // load takes the flag from a log that was just opened. The log has it only if it may have lost entries.

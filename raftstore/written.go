@@ -14,6 +14,9 @@ import (
 //
 // Responses leave in order, so none passes an earlier append that waits for its flush. An append is flushed first if
 // the unflushed flag is not durable yet, or if it holds any other entry, replaces entries or has a large body.
+//
+// The flush begins at once for a snapshot, for a full segment, and when more than half of the store's descriptors are
+// in use.
 
 // allWritten reports whether every entry is a written one.
 func allWritten(entries []*raftpb.Entry) bool {

@@ -11,6 +11,9 @@ import (
 // group then keeps depends on the round trip, so the leader measures that:
 //
 //	probe with the whole window | 19 periods with a window that gives three quarters of the probe's rate | probe | …
+//
+// The window yields only while another group of the node gets small messages. hurryLargeBodies in the node file turns
+// it off.
 const (
 	// A period lasts yieldPeriodTicks, and until yieldPeriodWindows are committed. That takes longer on a slow disk.
 	yieldPeriodTicks   = ticksPerSecond / 2

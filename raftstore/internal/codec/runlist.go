@@ -10,6 +10,8 @@ import (
 // RunList is a first-in, first-out list of body runs in memory. An inline run takes about three bytes, because a
 // machine that settles out of order can have millions. Pop on a copy leaves the original unchanged. The zero value is
 // empty.
+//
+// A queue that drains by priority does so.
 type RunList struct {
 	// packed has for each run the differences of its term and its sequence from those of the previous run, and N. A large
 	// body has 0 instead of N, and then its length and its digest.
