@@ -42,6 +42,10 @@ type Void struct {
 
 // Size returns the bytes that the batch takes in the log, framing and padding included. It must not exceed
 // segment.BatchMax, or segment.MediumBatchMax if the batch has a medium body.
+//
+// kill -9 can interrupt a large write at a page boundary. On ext4 that was often observed with 4 MiB, and never with
+// 256 KiB. Recovery does not rely on the limit, because an unfinished batch lacks its trailer. pwritev would save a
+// copy, but can be interrupted in the same way.
 func (a *Append) Size() int64 {
 	n := int64(segment.BatchOverhead)
 	if a.Truncate != 0 {

@@ -21,6 +21,8 @@ const (
 // Job is slow work of one log. Run blocks on flushes, so the owner hands it to another goroutine, or calls it directly
 // in a stepped test. After Run returns, the owner calls Log.Advance. At most one job of Log.Job and one of
 // Log.HardStateJob exist at a time.
+//
+// Inside an append, this work would stall every group of the shard.
 type Job struct {
 	Kind string
 	Run  func() error

@@ -38,6 +38,15 @@ var (
 //	Store.mu, then segmentSet.mu
 //
 // manifestStore.mu and hardStateStore.mu are held during flushes, so Append and Advance never take them.
+//
+// After OpenLog, the owner repeats these calls:
+//
+//	Reserve                 allocate space before accepting entries from a peer
+//	Append, RequestFlush    never wait for a flush; ErrNotReady while the next segment is being created
+//	Job, then Run           create, seal, trim or compact segments, on another goroutine
+//	Advance                 after a wake-up, apply confirmed flushes, a finished job and new snapshots
+//	Retain, Release, Trim   say which bodies are live, and drop the rest once a snapshot covers it
+//	Park                    when idle, flush and close the files; a job then saves the flushed end
 type Log struct {
 	*logEnv
 	flush       *flushTracker

@@ -10,6 +10,10 @@ import (
 )
 
 // manifestStore holds a log's manifest and saves changes to it.
+//
+// Each save writes the whole state twice into one file, and renames that. The manifest changes rarely, so its size does
+// not matter. A log of edits would need its own recovery. Two slots that are written in turn, as in the hard state,
+// could fall back to an older manifest that lists deleted segments.
 type manifestStore struct {
 	*logEnv
 	promise atomic.Pointer[segment.Position] // current.Promise, readable during a save; nil for none

@@ -23,6 +23,10 @@ const (
 //
 // A log begins to keep bodies when one is read. It stops when it has to drop one unread, so a log without readers, such
 // as a follower's, keeps none.
+//
+// With 128 queues and consumers, this raises the rate by a quarter, and saves over a quarter of the device's requests.
+// That is the median of three alternating runs of bench sweep --queues 128 --consume on two cores, against a build
+// whose fetchBody always reads the file.
 type recentBodies struct {
 	storeBytes *atomic.Int64 // the sum of bytes over the logs of the store
 	wanted     atomic.Bool

@@ -49,6 +49,12 @@ type snapshotSet struct {
 //
 // m must be after the newest snapshot, except after RetakeSnapshot. Several snapshots may be written at once, such as a
 // local one and one from the leader, but not two at the same index.
+//
+// A follower installs a snapshot in this order, which loses nothing at a crash in between:
+//
+//  1. Append the bodies, retain them with RetainRun, and wait until FlushedEnd reaches End.
+//  2. Call NewSnapshot, Commit and Advance.
+//  3. Call ReleaseAll, restore the state, Retain its bodies, and call Trim.
 func (l *Log) NewSnapshot(m Mark) (*SnapshotWriter, error) { return l.snaps.create(m) }
 
 func (sn *snapshotSet) create(m Mark) (*SnapshotWriter, error) {

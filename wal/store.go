@@ -23,6 +23,10 @@ const IncarnationsKept = format.IncarnationsKept
 
 // Store is a data directory that this process has locked. It holds the node's identity and one log per group. Any
 // goroutine may call its methods.
+//
+// Peers can restore everything on a disk except that identity, so it has a copy in the file spare. Two copies in one
+// file would not survive a truncation. The node does not ask the cluster for its identity, because a restored copy of
+// the directory could ask too.
 type Store struct {
 	fs   fsync.FS
 	dir  string

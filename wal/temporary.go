@@ -9,6 +9,10 @@ import (
 // A temporary log (Origin.Temporary) keeps the name that every log has while it is being built. No later process reads
 // a directory with that name, so nothing in it has to reach the disk in any order. A log that is removed soon after its
 // creation therefore costs no flush. A flush that its owner requests is made as for any other log.
+//
+// An exclusive queue has such a log, because it often lives for one reply. An ordinary log would take about ten flushes
+// to be created, claimed, closed and removed. After a restart the queue is empty, and refuses messages until the
+// control leader deletes it.
 
 func (s *Store) isTemporary(g segment.GroupID) bool {
 	s.mu.Lock()

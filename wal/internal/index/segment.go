@@ -11,6 +11,8 @@ import (
 
 // SpanBytes is how much of an unsealed segment one Span covers. A lookup reads at most one span and the record that
 // crosses its end, so the value trades memory (about 64 bytes a span) against read size.
+//
+// A row for each record would cost about 60 bytes per message, and a ready message may cost 16 in all.
 const SpanBytes = 16 << 10
 
 // Span is a range of an unsealed segment, from Pos to the next span or the end of the segment. It begins at a record
