@@ -65,6 +65,25 @@ func (f *Flusher) noteDirect(began time.Time) {
 //
 // Only overwrites share a submission, because io_submit has no reason to wait for one of their files alone. A preparing
 // write has, so it runs detached.
+//
+// Each write covers whole blocks of 4 KiB: the log's partly filled last block, the append, and zeros. An append is
+// direct if all of these conditions hold, and buffered otherwise:
+//
+//	condition                                        reason
+//	many logs share the rounds (crowdedTargets)      for a few logs, the page cache is faster
+//	direct writes are not paused (directgate.go)     they harm a device that has no requests to spare
+//	the log is a replica's                           an owner confirms a write without waiting for the device
+//	the entries are not written entries              their acknowledgement must not wait for the device
+//	it and the four before it have at most 16 KiB    zeros double the bytes that are written
+//	the file was not read lately                     a consumer that is behind reads from the page cache
+//	ext4 or xfs takes direct I/O (directSize)        with data=journal, ext4 accepts O_DIRECT and ignores it
+//	the kernel allows io_setup
+//
+// Direct writes leave nothing in the page cache. A consumer that starts on a backlog reads from the disk, and so does
+// the job that seals the segment.
+//
+// On ext4, a round that has only overwrites flushes just the device's cache. A slow overwrite delays the others of its
+// submission by about 2 ms.
 type directBatch struct {
 	w      *Writer
 	job    WriteJob

@@ -268,6 +268,8 @@ func directSize(f *os.File) (size int64, supported bool) {
 
 // isRefusal reports whether a direct write that ended with err can be repeated as a buffered one. That write then meets
 // and handles a full disk or a shortage itself.
+//
+// The file then stays buffered while it is open.
 func isRefusal(err error) bool {
 	return IsShortage(err) || errors.Is(err, ErrDiskFull) || errors.Is(err, io.ErrShortWrite) ||
 		errors.Is(err, unix.EINVAL) || errors.Is(err, unix.EAGAIN) || errors.Is(err, unix.EINTR)

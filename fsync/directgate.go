@@ -23,6 +23,8 @@ const (
 )
 
 // directGate pauses direct writes while the device is the limit. It is safe for concurrent use.
+//
+// A pause goes on while rounds are slow.
 type directGate struct {
 	mu     sync.Mutex
 	queued int           // direct writes in a row

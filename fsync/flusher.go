@@ -112,6 +112,10 @@ func (f *Flusher) Start() {
 
 // loop runs the shared rounds. One goroutine runs it at a time. If that goroutine gets stuck in its own flush while
 // others wait, a new one takes over.
+//
+// Callers do not flush on their own goroutines, although the handover makes a single flush somewhat slower. Such a
+// flush could not be interrupted, so a stalled disk would keep the node from exiting. Shards never wait for a flush, so
+// they would gain nothing.
 func (f *Flusher) loop() {
 	for {
 		more, left := f.sharedRound()

@@ -11,6 +11,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+// This file finds the kind of an ext4 journal in /sys/fs/ext4, /proc/fs/ext4 and /proc/fs/jbd2. Where these are hidden,
+// a flush takes all steps of sync_linux.go, and weida doctor says so. Below overlayfs the journal cannot be seen, and a
+// flush only renews ids. Without a journal, one lost write can poison other logs too, because syncfs reports the lost
+// writes of every file.
+
 // journal says where ext4 keeps its journal.
 type journal uint8
 

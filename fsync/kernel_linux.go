@@ -65,7 +65,8 @@ const bootIDPath = "/proc/sys/kernel/random/boot_id"
 //
 // It is the kernel's boot ID, mixed with the unique ID of dir's mount where the kernel has one (Linux 6.8), because
 // unmounting a device drops its cache without a reboot. A new mount of a file system that stayed mounted, as in a
-// container, also changes the value. That only affects which recovery rules apply.
+// container, also changes the value. Recovery then treats a log as after a power cut, and may cut an unflushed tail
+// that was confirmed only as written. With the boot ID alone, it would report data that an unmount has lost as corrupt.
 func BootID(dir string) ([16]byte, error) {
 	raw, err := os.ReadFile(bootIDPath)
 	if err != nil {

@@ -28,6 +28,8 @@ import (
 
 // renewEvery is the age at which a transaction id is renewed. No journal makes 2³¹ commits in that time. A pause
 // between the renewal and the flush does no harm, because the commits during the pause flush the device.
+//
+// Only a flush renews an id, so an idle node renews none. A renewal costs a journal commit.
 const renewEvery = time.Minute
 
 // renewal records when an inode was last changed in a way that gives it the id of the running transaction.

@@ -117,6 +117,9 @@ func (r *round) activeLocked() bool {
 
 // tick reports slow calls, fails the node if one has stalled, and detaches the parts that delay the others. It returns
 // false when the round no longer needs watching.
+//
+// While a detached target is being flushed, rounds go file by file, because SyncFS would wait for its file too. If a
+// SyncFS takes unusually long, the round's files are also flushed one by one, and the first result counts.
 func (r *round) tick(now, resumed time.Time) (active bool) {
 	f := r.f
 	rescue := max(f.rescueAfter(), f.patience())
@@ -270,6 +273,9 @@ func (f *Flusher) timeoutLocked() time.Duration {
 
 // patience returns the least time before a round works around a slow call. While the device is the limit, every call
 // is slow, and flushes of single files beside a SyncFS would take the requests that it waits for.
+//
+// That state begins after four slow rounds in a row. A SyncFS then counts as failed only if no file is flushed
+// meanwhile.
 func (f *Flusher) patience() time.Duration {
 	if f.gate.limited() {
 		return f.o.StallAfter / 3
