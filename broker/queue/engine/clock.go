@@ -144,6 +144,10 @@ type timing struct {
 //     timeout is therefore left when the delivery is made. Other deadlines are late by as long as queue time stopped.
 //     While leases are open, their timeouts stop it too, so that a slow log leaves time to extend them.
 //  5. While Options.Restoring holds, queue time stands still, and no wall time is added to it.
+//
+// Without rule 3, each restart would begin a day's delay again. A Tick has the upper bound of the time of day, and the
+// new leader takes the lower bound, so one wrong clock ends nothing early. Only the next Tick records a stop by rule 4,
+// so the wall time of rule 3 includes a stop after the last Tick.
 func (q *Queue) Time() uint64 {
 	c := &q.clock
 	c.mu.Lock()
@@ -270,6 +274,8 @@ func (c *queueClock) stamp() (t uint64, wall int64, assumed uint64) {
 
 // wallLocked returns the wall time for a Tick of queue time t. It is rounded up, so that no later leader adds too much.
 // Only a clock that is compared with others can take it back behind what the last Tick implies.
+//
+// A single node marks its Ticks with wallDoubt while its clock is more than wallSlack behind.
 func (c *queueClock) wallLocked(t uint64) int64 {
 	read := func() int64 { return c.wall().Add(time.Millisecond - 1).UnixMilli() }
 	awaits, wall, least := c.awaits(), read(), c.last.wallAt(t)

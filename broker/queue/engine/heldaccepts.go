@@ -43,6 +43,9 @@ func (c *Consumer) DelayAccepts() { c.delaysAccepts = true }
 
 // DelayAcceptsLonger extends that wait to a second whenever busy returns true, unless the accepts could let the queue
 // go on. busy must not block.
+//
+// It is for an AMQP consumer with acks on another node, which sends an unanswered accept to the next leader. Credit is
+// never held. The wait ends with the consumer's stream, and when this node begins to stop.
 func (c *Consumer) DelayAcceptsLonger(busy func() bool) {
 	if busy != nil {
 		c.diskBusy = &busy

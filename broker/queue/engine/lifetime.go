@@ -110,6 +110,10 @@ func (q *Queue) UntilUnused() (wait time.Duration, ok bool) {
 //
 // A queue with a dead-letter route first waits for the messages that are about to expire. They may have been stored
 // late, and a queue that delays messages would otherwise delete them.
+//
+// After the end, the leader proposes the deletion with the version of the resource that it has read. A new leader
+// finds the queue ended, and proposes that again. A new lifetime in the spec opens the queue again, and the older
+// deletion then fails by its version.
 func (q *Queue) EndUnused(ctx context.Context, delay func() time.Duration) time.Duration {
 	keeps := q.ending.keeps.Load()
 	if wait, ends := q.UntilUnused(); wait > 0 || !ends {

@@ -4,6 +4,10 @@ import "weida/raftstore"
 
 // missedEntries tells the entries that a replica applies as they are committed from those that may be old. It looks at
 // no clock, so skew cannot mislead it. Where it cannot tell, an entry counts as new, which never ends a delay early.
+//
+// An entry is old if it comes from the disk after a restart, or in a snapshot. So is one that was committed while the
+// replica had no leader; the commit index in the leader's first append shows which those are. A change between one
+// replica and several opens the log again in the same process, and keeps the monotonic clock.
 type missedEntries struct {
 	opened    bool            // the replay of the log is over
 	stored    raftstore.Index // the log's last entry when it was opened

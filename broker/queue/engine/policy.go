@@ -64,6 +64,10 @@ func (q *Queue) Policy() (p queue.Policy) {
 // SetSpec adopts a new spec. Limits, admission and the delivery policy are replicated state: while the leader's log has
 // other values, SetSpec adopts nothing and returns the command that the caller must propose first. The caller then
 // calls it again, because a spec may need two commands.
+//
+// The caller catches up with the control leader before it proposes a changed policy. A restarted node could otherwise
+// bring back an older time to live, which removes messages. Without a control majority, the queue keeps the policy that
+// its log has.
 func (q *Queue) SetSpec(spec control.QueueSpec, closing bool) (configure queue.Command, adopted bool) {
 	want := queue.Limits{MaxMessages: spec.Limits.Messages, MaxBytes: spec.Limits.Bytes, Closed: closing}
 	var have queue.Limits

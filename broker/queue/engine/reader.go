@@ -17,6 +17,9 @@ import (
 
 // Reader reads a queue's history in order, on the caller's goroutine and without log entries. Between two calls it
 // holds one index, and a file only in the middle of a long message. It belongs to one LeaderTerm.
+//
+// A reader has one stream, with credit in bytes. Large bodies travel on it in pieces. A reader can therefore resume
+// within a body, and a slow one holds none of its connection's body streams.
 type Reader struct {
 	q        *Queue
 	next     uint64

@@ -53,6 +53,9 @@ func (r *proposer) noteLogged(version uint32) {
 
 // stamped returns the items of a proposal, after a Tick if it needs one. The Tick is part of the proposal, so the
 // commands never reach the log without it.
+//
+// A proposal needs one if a command has a duration, or if the queue has an ack timeout, a backoff, a time to live or a
+// waiting receive. Other proposals get one every stampEvery.
 func (r *proposer) stamped(p *proposal, items []raftstore.Item) []raftstore.Item {
 	ordersDeaths := r.spec.Load().Delivery.KeepsDeadLetters()
 	first := ordersDeaths && !r.ordersDeaths.Load() // a death before that Tick counts as one from before the upgrade

@@ -23,6 +23,8 @@ type deadline struct {
 //
 // It has one Tick in flight, and proposes the next when that one is durable. A million due messages therefore take
 // turns with the other queues of the shard.
+//
+// A Tick that the log refuses is proposed again after a second.
 type deadlineTimer struct {
 	proposer *proposer
 
