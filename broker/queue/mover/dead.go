@@ -113,6 +113,9 @@ func (m *Mover) advanceDeadLetters(ctx context.Context, move *queue.Move, target
 }
 
 // mayPark reports whether a move is set aside when it fails, because there may be other targets.
+//
+// A target that does not answer for 2 s counts as failed. That time doubles at each failure, so a slow target still
+// gets its messages. The target is opened in the background meanwhile.
 func (m *Mover) mayPark() bool { return m.q.Delivery().DeadLetterExchange != "" }
 
 // leaveWith closes the producer, and commits a command of a kind for the move under way.

@@ -12,7 +12,18 @@ import (
 )
 
 // In the queue of a delayed exchange, a message is dead when it is due, and that exchange is its dead-letter exchange.
-// This file has what differs from the move of a dead letter. The package comment has the rules.
+// This file has what differs from the move of a dead letter.
+//
+// A message takes three steps:
+//
+//  1. The publish stops at the delayed exchange. Its queue gets a scheduled copy, with x-delay negated. The header
+//     weida-held keeps the message's own time to live and due time, and whether it had a route to a lasting queue.
+//  2. The message dies when it is due. It is never ready, and the order of deaths is that of the due times.
+//  3. The mover routes it by the bindings of that moment, and adds no header of a dead letter.
+//
+// A copy in an exclusive or weaker target replaces the original, as the answer to a publish would. A full or silent
+// target is owed its copy (owed.go), so a subscriber that restarts meanwhile does not get the message again.
+// docs/routing.md says when a message without a route waits.
 
 // ExchangeWait is how long due messages wait for the next exchange of the name of an auto-delete one that has ended.
 const ExchangeWait = 5 * time.Minute

@@ -16,7 +16,11 @@ import (
 
 // A hash gives each message to one queue. An auto-delete queue goes on taking them until it is known that its last
 // consumer is gone. It hands those over to the queues that have their keys now, because it is about to be deleted.
-// The package comment has the rules.
+//
+// The leader hands over before it proposes control.Owners, so that later messages of a key stay behind. It does so
+// again for the messages that were on their way meanwhile, and before the deletion. Only messages that a node has
+// routed are handed over. A producer could otherwise name an exchange in a header, and reach its queues without the
+// permission.
 
 // HandOver moves the messages that a hash has given to this queue to its successors, while MayHandOver holds. It
 // returns nil if it has left none that may have a successor. A target or a message that fails holds up no other.

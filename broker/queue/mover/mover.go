@@ -146,6 +146,25 @@ func (m *Mover) commit(ctx context.Context, c queue.Command) (queue.Effect, *mov
 
 // Step begins a move of dead messages or advances the move under way. Unless it is idle, the caller calls it again
 // after wait.
+//
+// No failure loses a message:
+//
+//   - The target is missing, unreachable or being deleted before BeginMove. No move begins. The dead messages can be
+//     purged, or follow a new policy.
+//   - The target is full. The move is taken back, so that other targets go on. One dead letter is tried again at least
+//     every 3 s.
+//   - One of several targets fails or does not answer. The move is parked; see mayPark.
+//   - A message is too large for the target, or cannot be read. The others pass it; see unfit.go.
+//   - The policy names another dead-letter queue or none, or the client that named it loses its permission. A move
+//     under way ends as leave describes. Its messages wait while the old target cannot be opened.
+//   - The target is deleted. AbortMove takes the unconfirmed messages back. A new queue of that name has another uid,
+//     and gets them by a new move.
+//   - The source is deleted. Its drain includes its dead messages. The target's leader then ends the producer id.
+//   - A recovery or a power cut takes the source's log back. A move whose sequences the target refuses is aborted and
+//     begun again. A message may then arrive twice.
+//
+// The reason for a wait stays in the leader's memory, so it adds nothing to the control log. A mover's goroutine and
+// the node's connection for movers end one second after the last move.
 func (m *Mover) Step(ctx context.Context) (wait time.Duration, idle bool) {
 	due := m.q.MoveDue()
 	moving := due && read(m.q, (*queue.State).Moving) != 0

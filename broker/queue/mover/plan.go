@@ -14,6 +14,8 @@ import (
 
 // A dead message needs one move for each of its targets. All but the last keep it, and record its copy. It is removed
 // once every target that is not optional has a copy, and one of the copies is sufficient.
+//
+// If one message of a move has further targets, the move keeps all its messages, and EndDead removes the finished ones.
 
 // deadLetterPlan is the next thing to do for the dead messages. It has at most one of its first four parts.
 type deadLetterPlan struct {

@@ -79,6 +79,8 @@ type redriveGroup struct {
 
 // Redrive moves a part of the queue's messages back. Each leaves this queue by a move, so it reaches its target exactly
 // once whether or not the caller learns of it.
+//
+// A target that does not answer is opened in the background, while dead letters go on. The redrive fails after 8 s.
 func (m *Mover) Redrive(ctx context.Context, req RedriveRequest) RedriveResult {
 	res := RedriveResult{Moved: make(map[string]uint64), Bytes: make(map[string]uint64), Next: req.Start, End: req.End}
 	if req.DryRun {

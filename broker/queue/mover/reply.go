@@ -20,6 +20,9 @@ import (
 // original, because the requester does not outlast that queue.
 //
 // If the requester has gone, its node drops the reply. If the reply queue has gone too, the Mover does.
+//
+// An address in the queue's x-dead-letter-routing-key needs the permission publish on that name. While a requester is
+// full, its dead letters wait and the others pass them. A dropped reply counts as dead-lettered.
 
 const (
 	// requesterAnswerWait bounds the questions about the requesters of one move.

@@ -13,6 +13,9 @@ import (
 
 // This file moves the messages that an operator has selected. They keep their headers, their time to live and a delay
 // that their producer has asked for. Either all of them fit into the target, or none is moved.
+//
+// BeginMove records where each message was: ready, delayed, dead, or behind others of its group. AbortMove puts it back
+// there.
 
 // moveSelected serves a RedriveRequest with a Selection.
 func (m *Mover) moveSelected(ctx context.Context, req *RedriveRequest, res *RedriveResult) *moveFailure {
