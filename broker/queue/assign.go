@@ -124,6 +124,10 @@ func (t *subscriptionTable) waitsForOthers(active *subscription) bool {
 // stalledTaker chooses among the stalled subscriptions, when no other has credit. A stalled consumer may be hung, and
 // would then use up the attempts of whatever it gets. So while there is a healthy one, it gets only first attempts, one
 // at a time. That is enough for it to show that it works.
+//
+// A subscription is stalled from the timeout of a delivery until it settles or extends anything, or attaches again.
+// Cutting it off would idle a consumer that has lost only one delivery. Under Policy.SingleActiveConsumer it moves to
+// the end of the line instead, and the next one starts when no other delivery is open.
 func (t *subscriptionTable) stalledTaker(hasFresh bool) (int, offer) {
 	healthy := false
 	for _, sub := range t.list {

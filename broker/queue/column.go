@@ -9,6 +9,9 @@ import (
 // column maps offsets to numbers, and finds the lowest number. It is a copy-on-write trie with 64 children per node, in
 // which every node knows the lowest value below it. An entry costs about 9 bytes if its neighbours have entries too.
 // The zero value is empty.
+//
+// One column thus gives both the deadline of a message and the earliest of all. A heap with an index by offset would
+// cost several times as much, and a snapshot would have to copy it.
 type column struct {
 	root   *columnNode
 	shift  uint   // the root chooses its child by the six bits from this one on

@@ -9,6 +9,9 @@ import (
 
 // The queue counts and compares a compressed message by its original bytes, so no rule depends on a codec. Only
 // Large.Length and Large.Digest describe what is stored.
+//
+// A retry is thus a duplicate under any codec. Whether a restore or a redrive fits does not depend on how well it
+// compresses.
 
 // Codec says how a message's body is compressed, by the number in the client protocol. 0 means that it is not.
 type Codec uint8

@@ -71,6 +71,8 @@ func (r Reason) lacksRoom() bool { return r == Full || r == GroupFull || r == To
 
 // Effect is one consequence of a command. Effects are returned in order. The first effect of a publish is its result:
 // Published, Duplicate or Refused. So is the first effect of a settle, a lease, a move and an admin's command.
+//
+// An effect does not alias the state, except for Large and Scattered, which are immutable.
 type Effect struct {
 	Kind   EffectKind
 	Reason Reason

@@ -5,6 +5,9 @@ package queue
 // in which they joined. A message leaves its group when it is dead or removed.
 //
 // A ready message of a group waits in a line. It gets a new ticket whenever it enters that line, so groups take turns.
+//
+// Assigning the lowest offset would not be fair: fifty old backlogs would keep ten workers from ever reaching a new
+// group. With tickets, that group waits for one turn of each other group.
 
 // MessageGroupsMax limits the message groups of a queue.
 const MessageGroupsMax = 1_000_000

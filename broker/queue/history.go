@@ -12,6 +12,13 @@ import (
 //
 // A body has one owner, which frees it. History owns the bodies of all offsets from its first block on, and the backlog
 // owns the earlier ones. A cut passes the bodies of present messages to the backlog.
+//
+// Every replica derives an index from the log, at about three bytes per message. The leader proposes it as a body, and
+// each replica compares the digest. Checksums, scrubs, repairs, compaction and installs therefore need nothing new.
+//
+// Age counts in queue time, which withstands one wrong clock. Wall times serve only for seeking. The next message
+// closes a block that is old, and a cut may take the open block. An idle queue therefore writes only one entry for each
+// cut.
 
 // A block is closed when it reaches one of these bounds, or a limit of the policy divided by blocksPerLimit.
 const (
@@ -25,7 +32,8 @@ const (
 const (
 	// rowIndexMax is the longest index that stays in the state. Storing it would save little.
 	rowIndexMax = 64
-	// spareDivisor bounds the refused and repeated bodies that a block owns, as a share of its messages' bytes.
+	// spareDivisor bounds the refused and repeated bodies that a block owns, as a share of its messages' bytes. They
+	// count for no limit, so a flood of them could otherwise fill the disk.
 	spareDivisor = 16
 )
 

@@ -32,6 +32,9 @@ type keyRecord struct {
 // A key's position is the number of its chunk, shifted left by chunkBits, plus its index there. Positions rise, so the
 // table forgets any number of keys by raising oldest. The index is a chained hash table whose chains go from newer keys
 // to older ones, and end at the first position below oldest. It grows by linear hashing, one bucket at a time.
+//
+// No command visits all keys, and a snapshot shares the chunks. A Go map would take more than twice the memory, and a
+// snapshot would have to copy it. A key is remembered whether or not its message is still present.
 type keyTable struct {
 	chunks  tree[keyChunk] // by number, from 1
 	oldest  uint64         // the position of the oldest key

@@ -78,6 +78,9 @@ func (r *run) next(i uint64) (uint64, bool) {
 
 // messages is the set of present messages, ordered by offset. Appending, lookup and removal are logarithmic in the
 // number of runs.
+//
+// The runs are in a copy-on-write B+tree, so a view for a snapshot takes constant time. A sorted slice would need a
+// copy for each snapshot. A map would cost about 100 bytes per message.
 type messages struct {
 	runs  tree[run]
 	count uint64

@@ -33,6 +33,12 @@ const (
 // priorities holds the priority of every present message that has one, and finds the ready message with the highest.
 // It also holds fresh messages of priority 0 that lie between the others; see backlog.prioritize. A message costs about
 // one byte if its neighbours are present too, however the priorities are mixed. The zero value is empty.
+//
+// A set of ranges for each priority would need a range for almost every message once priorities are mixed. A block of
+// 64 offsets instead has five words for their priorities, and two that mark the ready messages.
+//
+// A priority is a header, so whatever copies a message keeps it. The leader also puts it into the publish command,
+// because the state machine reads no bodies.
 type priorities struct {
 	blocks tree[priorityBlock] // by offset>>wordBits; none is empty
 	// indexes say which blocks have a ready message of a priority. A value has one bit for each of 64 blocks; see

@@ -71,6 +71,9 @@ func (t *producerTable) named(slot uint64) string {
 
 // admit checks the sequence of a publish, and returns its producer. If the sequence is not new and valid, it gives the
 // result e a Reason or makes it a Duplicate.
+//
+// A sequence is remembered while it is at or above the producer's low, however late its repeat comes. A refused
+// sequence is not remembered, unless its message has become a dead letter; see maxlength_reject.go.
 func (t *producerTable) admit(c *Command, now uint64, extended bool, e *Effect) *producer {
 	p := t.edit(c.Slot)
 	if p == nil || p.retired {

@@ -10,6 +10,10 @@ import (
 // A subscription that was attached with a token outlives its stream. Suspend stops assigning to it and keeps its open
 // deliveries. An Attach with the same token and identity resumes it. If the consumer does not return, the leader
 // detaches it like any other.
+//
+// The open deliveries do not time out meanwhile. A resumed subscription lists them, and the client withdraws those that
+// its application has not seen. The queue assigns them again with the same attempt. Sending them again directly would
+// need a second path beside assignment, with its own credit and order.
 
 const (
 	// EphemeralPrefix starts the id of a subscription that ends with its consumer.
@@ -118,6 +122,9 @@ func (t *subscriptionTable) resume(sub *subscription, c *Command, clock *clock, 
 // has a token, only its consumer's settle or a timeout ends a delivery. An earlier session may be another consumer's,
 // whose deliveries have failed. The message's state must agree too, because a queue with one replica delivers before it
 // flushes, so a power cut can undo a delivery.
+//
+// A subscription has to remember only its timeouts, which are rare. Leases have no lasting subscription, so the
+// queue remembers a hash of each recent settle of a lease instead.
 func (s *State) settledBefore(sub *subscription, c *Command) bool {
 	if sub.token == 0 || sub.session != c.Session || c.Verb == Extend || c.Verb == Withdraw ||
 		c.Offset >= s.backlog.cursor || sub.timeouts.mayHave(delivery{c.Offset, c.Attempt}) {

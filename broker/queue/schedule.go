@@ -5,6 +5,12 @@ import "math"
 // A scheduled message is stored at its publish, but joins the queue only when it is due. Until then it counts as
 // delayed, no time to live runs, and it has no place in its message group. When it arrives, it goes behind the messages
 // that were published until then, although its offset is lower than theirs; see order.go.
+//
+// The header weida-due marks such a message, so copies, moves and backups need no field for it. A backup writes the due
+// time there as a time of day, or the number of the arrival once the message has arrived. It gives that number to the
+// ordinary messages behind it too, because a restore loads by offset. A move sends what is left of the delay, so that
+// no wall clock matters. It writes the source's due time into the header, and the target keeps the order of those
+// times.
 
 // schedule holds the scheduled messages. The columns have offsets as keys.
 type schedule struct {

@@ -64,6 +64,9 @@ func (s *State) obstacle(offset, term uint64) Reason {
 
 // selectMessages returns the offsets of a selection that can be taken. refusal is the zero Effect unless there are
 // none because of one.
+//
+// An operator's removal or move is an entry of the queue's own log, like a pause. It therefore outlasts a change of
+// leader, needs no control group, and never takes a message that a worker has just got.
 func (s *State) selectMessages(x *Selection) (offsets []uint64, refusal Effect) {
 	for _, offset := range x.Offsets {
 		if obstacle := s.obstacle(offset, x.Term); obstacle == 0 {

@@ -5,6 +5,25 @@ import "slices"
 // State is one queue. The zero value is an empty queue without limits.
 //
 // Each part owns its fields and points to no other part. The methods of State move a message between the parts.
+//
+// A present message is ready, delayed, unsettled or dead. An attempt fails by a release, by its deadline, or by the
+// loss of its consumer. The message is then dead if that was attempt Policy.MaxAttempts, or if it has expired.
+// Otherwise it waits for the release's delay or the backoff; the loss of a consumer causes no wait. A reject makes it
+// dead at once. With Policy.DeadLetter, a dead message waits for a move. Without, it is removed and counted, unless it
+// was already waiting when the policy changed.
+//
+// These are the approximate costs in memory:
+//
+//	what                                              bytes
+//	a ready message                                   almost 0 in a uniform run, and otherwise at most 16
+//	a large message                                   150
+//	being unsettled; returned; dead                   50 more; 30; 30
+//	a delay, a time to live, a deadline, blocking     10 each
+//	a scheduled message                               10 until it is due, and then 50
+//	priorities                                        under 2 per offset, from the first that has one to the last
+//	a producer                                        260, and 8 per remembered sequence, and 32 per range of them
+//	a tombstone; an idempotency key; a message group  25; 43; 250
+//	all publish times                                 at most 100 KiB
 type State struct {
 	backlog   backlog
 	expiries  expiries

@@ -105,6 +105,8 @@ func (t *subscriptionTable) remove(sub *subscription) {
 
 // grant applies a Limit or a Grant. It ignores a grant from a superseded session, because the current holder does not
 // know of that credit.
+//
+// Credit is an absolute limit on deliveries. It starts at 0, and only a withdrawal or an Attach with a token lowers it.
 func (t *subscriptionTable) grant(c *Command, now uint64) {
 	if sub := t.get(c.Subscription); sub != nil && (c.Kind == Limit || sub.session == c.Session) {
 		sub.limit, sub.active = max(sub.limit, c.Limit), now

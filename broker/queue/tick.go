@@ -10,6 +10,9 @@ const TickInterval = 1000
 
 // NextDeadline returns the queue time at which a Tick has work. That is not after Time if the last Tick left some. The
 // queue changes only by other commands until then, or for ever if ok is false.
+//
+// Only a Tick moves the queue time, and never backwards. A deadline is the queue time plus a duration, exactly; the
+// caller rounds.
 func (s *State) NextDeadline() (ms uint64, ok bool) {
 	if s.tooLong() {
 		return s.clock.now, true

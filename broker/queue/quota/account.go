@@ -38,6 +38,8 @@ type account struct {
 	based bool // the use has been at the limit since base was set
 
 	// debt is what all nodes have admitted without room, as far as the use still has it. The reserve begins above it.
+	//
+	// A flood could otherwise keep the quota from draining.
 	debt     int64
 	lastUse  int64            // the use at the end of the previous round
 	borrowed int64            // the total that this node has added to debt

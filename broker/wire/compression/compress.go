@@ -15,6 +15,8 @@ const (
 	SizeMin = 1 << 10
 	// BufferMax bounds the blocks of one body. They wait in memory, because a body's length is announced before its bytes.
 	// The part of the original that they do not cover follows as it is.
+	//
+	// The alternatives are to compress twice, or to write a temporary file.
 	BufferMax = 16 << 20
 	// growthMin is how far the buffer may grow at once while it is small.
 	growthMin = 1 << 20
