@@ -9,6 +9,10 @@ import (
 
 // closingOptions turns the options of a seed into those of a closing run. It lasts long enough for a replica to close
 // before a deadline. One run in three has written queues.
+//
+// Clients visit the queues for 150 s, and leave messages with delays and times to live of up to 100 s. Faults come less
+// often, and a node may be down for 40 s. Wall clocks are right, and no node announces that it opens a replica. After
+// the faults, all replicas must close with the whole log.
 func closingOptions(o *options) {
 	workOptions(o)
 	o.closing = true

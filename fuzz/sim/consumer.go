@@ -12,6 +12,10 @@ import (
 
 // consumer is a program that consumes, with the logic of client.Consumer. It keeps one stream open, and runs a handler
 // for each delivery. After a crash or a stop it is started again.
+//
+// A third of the consumers and pollers have no token, like the client of an earlier release. The others resume,
+// withdraw what no handler has seen, repeat unanswered settles, and stop in order. Their streams also end under the
+// same leader, and a stream that they have given up may overtake the next.
 type consumer struct {
 	*cluster
 	g            *group

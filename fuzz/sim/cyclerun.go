@@ -17,6 +17,10 @@ const (
 )
 
 // cycleOptions turns the options of a seed into those of a cycle run.
+//
+// That is a work run whose two queues are each other's dead-letter queue. In half of the seeds they use an exchange
+// whose binding comes and goes. Both may be full, and a backup holds their moves at times. The deletion that follows
+// the end of a lifetime is not simulated.
 func cycleOptions(o *options) {
 	workOptions(o)
 	o.cycles = true

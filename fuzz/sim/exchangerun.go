@@ -22,6 +22,9 @@ var (
 )
 
 // exchangeOptions turns the options of a seed into those of an exchange run. The other runs prove most evidence.
+//
+// Leaders are killed just after they have confirmed a copy. An operator changes bindings, deletes an exchange, and
+// revokes the permissions of a binding's creator. Callers retry by sequence or by key, through any node.
 func exchangeOptions(o *options) {
 	o.exchanges = true
 	o.heldEvery, o.proveEvery, o.fat, o.pace = 0, 8, false, 200*millisecond

@@ -10,6 +10,10 @@ import (
 )
 
 // fanOutOptions turns the options of a seed into those of a fan-out run.
+//
+// That is a work run whose dead letters go through an exchange to three queues, which may be full or written. In a
+// third of the seeds, the cluster version rises during the run. In most, an exclusive queue is bound too. It must get
+// every dead letter, or end.
 func fanOutOptions(o *options) {
 	workOptions(o)
 	o.fanOut = true

@@ -8,6 +8,10 @@ import (
 )
 
 // faults are all kinds of faults. Each run uses about half of them.
+//
+// They may hit any number of nodes at once. matrix.go describes each. Beside them, clients reconnect, crash, take over
+// each other's producer ids, or stop in the middle of a large body. An operator changes the replicas and the leaders of
+// queues, and restarts nodes. The cluster version rises from the lowest at which a node serves.
 var faults = []func(*cluster){
 	(*cluster).killSome, (*cluster).cutPower, (*cluster).blackout, (*cluster).killInCall,
 	onNetwork((*network).cutOneWay), onNetwork((*network).partition), onNetwork((*network).bridge),

@@ -33,6 +33,11 @@ var growthCases = []rule{
 }
 
 // growthOptions turns the options of a seed into those of a growth run. The other runs prove the evidence.
+//
+// The run begins with one node, and adds four or five. One disk is smaller than a queue. A learner dies as it is about
+// to vote. Two nodes are lost, one after the other's repair, and a queue is deleted meanwhile. A drain and a rebalance
+// follow. waitcheck.go has the rules. TestGrownClusterMeetsEachFaultTwice and TestDrainBesideASmallDisk repeat the run
+// with real processes.
 func growthOptions(o *options) {
 	o.nodes, o.growsTo, o.raiseAt, o.moves = 1, 5+int(o.seed%3/2), 0, false
 	o.heldEvery, o.proveEvery, o.fat, o.largePerMille, o.pace = 0, 1000, false, 0, 500*millisecond

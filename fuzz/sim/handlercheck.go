@@ -11,7 +11,9 @@ import (
 	"weida/raftstore"
 )
 
-// This file compares what the handlers saw and were told with what the log did with their deliveries.
+// This file compares what the handlers saw and were told with what the log did with their deliveries. It exempts a
+// delivery that was open in entries which the log has lost. That needs a data-loss event, or a power cut or a failed
+// flush of a queue with one replica.
 
 // delivery names a delivery as a client does.
 type delivery struct{ offset, attempt uint64 }

@@ -12,6 +12,8 @@ const hashExchange = "spread"
 
 // handOverOptions turns the options of a seed into those of a hand-over run. That is a work run in which an ownerless
 // queue gets hashed messages all the time, and passes them to its successor.
+//
+// Each message must arrive there once, although the successor may be full and leaders die.
 func handOverOptions(o *options) {
 	workOptions(o)
 	o.handOver = true

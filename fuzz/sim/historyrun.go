@@ -14,6 +14,8 @@ import (
 
 // historyOptions turns the options of a seed into those of a history run. It is a plain, a work or a written run whose
 // queues keep history.
+//
+// Limits and an admin cut the history. Each queue has a reader that keeps up, and one that the cuts overtake.
 func historyOptions(o *options) {
 	switch o.seed % 5 {
 	case 1:

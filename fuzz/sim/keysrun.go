@@ -13,6 +13,8 @@ import (
 
 // keysOptions turns the options of a seed into those of a keys run. It is a plain, a work or a written run whose
 // messages have idempotency keys.
+//
+// Queues remember as few as five keys, for as little as 300 ms.
 func keysOptions(o *options) {
 	switch o.seed % 5 {
 	case 1:

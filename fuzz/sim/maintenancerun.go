@@ -8,6 +8,10 @@ import (
 )
 
 // maintenanceOptions turns the options of a seed into those of a maintenance run. The other runs prove the evidence.
+//
+// The run has only planned events and killed leaders, and at most one node is down at a time. Jobs take up to 15 s, and
+// their workers extend them after each third of the ack timeout. Every job must run exactly once. One seed in four is a
+// repair run (repairrun.go).
 func maintenanceOptions(o *options) {
 	o.maintenance = true
 	o.heldEvery, o.proveEvery, o.fat, o.largePerMille, o.pace = 0, 100, false, 0, 100*millisecond

@@ -14,6 +14,9 @@ import (
 
 // oracle checks evidence (Q8) against the disks: flushed evidence as a power cut would leave them at this moment, and
 // written evidence as they read now.
+//
+// It opens copies of the disks. A node that has lost power counts only until the leader's node learns that it is down.
+// To be quick, a written run proves one answer in four.
 type oracle struct {
 	*cluster
 	opened uint64 // images so far

@@ -17,6 +17,10 @@ var ringPath = filepath.Join(dataDir, redo.DirName, redo.RingName)
 
 // redoOptions turns the options of a seed into those of a redo run. One in four is also a work run, and one in four a
 // written run. The rings are so small that they wrap and fill.
+//
+// A node draws a ring, or none, at each start. A bit flips in the ring of a node that is down, which must cost nothing.
+// After a power cut, the ring of one node is removed, zeroed or shortened. A replicated queue must then lose nothing,
+// and an owner must report its loss.
 func redoOptions(o *options) {
 	switch o.seed % 4 {
 	case 0:

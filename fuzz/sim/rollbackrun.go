@@ -32,6 +32,10 @@ func rollbackOptions(o *options) {
 }
 
 // rollbackRun puts disks back, and checks the rules R1 to R3.
+//
+// A queue may get two histories, and the checker follows neither. It judges what is confirmed, delivered and reported.
+// Afterwards an operator replaces the diverged replicas, and every replica leads once. In one seed of five, the state
+// of one replica is then changed.
 type rollbackRun struct {
 	*cluster
 	queue  *group

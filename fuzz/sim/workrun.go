@@ -18,6 +18,16 @@ import (
 const resendingID = "resending"
 
 // workOptions turns the options of a seed into those of a work run.
+//
+// That adds these to the plain run:
+//
+//   - Messages have headers, priorities, delays and times to live. Consumers release with a delay, extend, reject and
+//     hang. Pollers lease messages, and settle them with later leaders.
+//   - The real mover.Mover takes dead messages to a queue that may be full or without a leader.
+//   - An admin changes policies, redrives, purges, and ends subscriptions and producer ids.
+//   - In half of the runs, every wall clock is wrong, and steps in both directions by up to a day. In the others, one
+//     node's clock steps by 15 minutes to a day, which may end nothing early. Monotonic clocks have different origins
+//     and the same rate.
 func workOptions(o *options) {
 	o.work, o.heldEvery, o.fat, o.pace = true, 0, false, 100*millisecond
 	o.interruptMoves = []int{0, 5, 15}[o.seed%3]

@@ -19,6 +19,13 @@ const (
 )
 
 // writtenOptions turns the options of a seed into those of a written run. One in five is also a work run.
+//
+// The queues have three or five replicas. An operator changes their durability, and producers rest so that they park.
+// All processes are killed at once, or a minority, a majority or all nodes lose power. A third of the power cuts keep
+// the watermarks. In two of seven seeds no majority ever loses power, and in one no node does.
+//
+// --written --seed 1 --seeds 30 fails unless it has recoveries from the leader, recoveries from the best log, and real
+// losses.
 func writtenOptions(o *options) {
 	if o.fat = o.seed%11 == 4; o.seed%5 == 0 {
 		workOptions(o)
