@@ -10,7 +10,25 @@ import (
 )
 
 // A message beyond a quota or a rate waits, and the node does not read its connection meanwhile. Where that wait would
-// cost a message or could not end, the node stores the message on debt instead. The package comment has the reasons.
+// cost a message or could not end, the node stores the message on debt instead.
+//
+// The node looks lookAhead bytes beyond the waiting message, and borrows in these cases:
+//
+//	case                                        reason                                          debt up to
+//	no confirms, and the look-ahead is full     the socket's window has to stay open            DebtMax
+//	no confirms, a quota is full, and another   it may be the consume that makes room, or       DebtMax
+//	  method or routing key follows               a message for another team
+//	the token ends within renewalTime           the next token may be behind the message        DebtMax
+//	the connection has deliveries, and works    its acks make the room; this also replaces      DebtMax
+//	  for the full quota                          a nack
+//	the client has hung up, or the node ends    its last messages and acks count, and precede   2 × DebtMax
+//	  the connection                              those of its next connection
+//
+// The debt belongs to the quota or to the client's rates, so further connections get no more. When it is used up, the
+// connection is stalled; see overrun.go. If the last input exceeds the bound, the node handles none of the rest.
+//
+// Every protocol asks for the rates first, before it reads a large body. It asks the quotas afterwards, because they
+// need the message's queues. A refusal gives back the room in a quota, but never the rate.
 
 const (
 	// DebtMax limits the debt of a quota, and that of a client's rates, in bytes. The last input of connections that end

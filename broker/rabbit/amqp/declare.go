@@ -17,6 +17,13 @@ import (
 )
 
 // declaring serves a channel's methods of the classes queue and exchange.
+//
+// A declare or a bind that matches succeeds without a majority of the control group. If the client could have made the
+// binding or the dead-letter route, it is recorded as a further creator, so the route outlasts its first one. If the
+// control leader fails during a change, the node sends the change to the next leader.
+//
+// A consumer counts in declare-ok through a change of leader, and until the messages that return at its end are ready
+// again. An exclusive consumer keeps others out for as long.
 type declaring struct {
 	*channelLink
 	lastQueue string // the name that an empty one stands for, without the prefix

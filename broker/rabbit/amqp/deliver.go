@@ -130,6 +130,8 @@ func (con *consuming) enqueue(o openDelivery, m content) bool {
 
 // readBody sets the body or the stream of m. It reads the start even of a large body, because only an error before the
 // first frame can leave the connection open.
+//
+// Damage after the first wholeBodyMax bytes therefore ends the connection.
 func (con *consuming) readBody(m *content, d *client.Delivery, buffers *scratch) error {
 	var start []byte
 	if d.Length <= copiedBodyMax {

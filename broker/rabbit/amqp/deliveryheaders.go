@@ -71,6 +71,8 @@ func (c *connection) localExchange(name string) string {
 
 // appendProperties appends the encoded properties of a delivery. They must fit one frame, so it shortens those that do
 // not.
+//
+// Integers of the types L and U, which some clients cannot read, are delivered as l and s.
 func (c *connection) appendProperties(dst []byte, d *client.Delivery, list []deaths.Death) []byte {
 	start, limit := len(dst), c.frameMax-frame.HeaderOverhead
 	if dst = c.appendWholeProperties(dst, d, list); len(dst)-start <= limit {

@@ -6,6 +6,19 @@ import (
 )
 
 // dispatch handles a method on an open channel. The handler sends the reply, and its error is passed to channel.fail.
+//
+// A method with a reply first waits for its channel's earlier publishes and acks. A basic.get is stored together with
+// the acks of earlier gets instead. A slow method delays only its own connection, but a wide fan-out competes with
+// others for the CPU.
+//
+//	method                                  its time grows with
+//	a close, a settle, basic.recover        the channel's open deliveries, which take about 1 KiB each
+//	a declare, a bind, an unbind            its arguments; a change also takes commits of the control group
+//	a deletion, a purge                     the bindings or the messages that it removes
+//	basic.publish                           its size, its routing and its queues
+//	basic.consume, basic.cancel, basic.get  commits of the queue
+//	basic.qos                               the channel's consumers, if it changes their count
+//	tx.commit, tx.rollback                  the publishes and settles of the transaction
 func (ch *channel) dispatch(m frame.Method) error {
 	if ch.publishing.partial.method != nil {
 		return frame.ConnectionError(frame.UnexpectedFrame, "%s came before the end of a message", m.ID())

@@ -9,6 +9,8 @@ import (
 
 // A client goes on publishing until it has read connection.close. AMQP lets a broker drop those messages, and a
 // publisher without confirms would not learn of that. A node that stops therefore stores them.
+//
+// It does so until the client answers connection.close, for up to closeTimeout.
 
 // lastInput is the state of that input.
 type lastInput struct {

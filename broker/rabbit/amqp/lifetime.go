@@ -7,6 +7,18 @@ import (
 )
 
 // This file tells the queues that have a lifetime what the listener knows of their clients.
+//
+// An auto-delete queue is deleted at a time that depends on how its last consumer ends:
+//
+//   - The client cancels or closes it, and no message is unsettled. The queue is deleted before the reply.
+//   - The client cancels it, and then settles its messages. The queue is deleted with the last settle, and before the
+//     reply to a close. If a client has declared the queue since the cancel, the next rule applies.
+//   - It ends in any other way. The queue is deleted 5 s after it has become unused, unless a consumer comes first.
+//     After a declare it waits for its next consumer or its expiry, like a new queue.
+//
+// During those 5 s the queue is no route. control.State.CollectsResults describes the exception to that and to the wait
+// after a declare. A deletion first waits for the queue's dead letters. If they have not left within 3 s, the queue
+// gets the 5 s.
 
 // Held is declare.Declarer.Held. s may be nil.
 func (s *Server) Held(queue string) time.Duration {

@@ -9,7 +9,11 @@ import (
 	"weida/broker/wire/amqp/frame"
 )
 
-// AMQP does not say whether a message is a job or a reply. A node that stops needs to know, so this file guesses.
+// AMQP does not say whether a message is a job or a reply. A node that stops needs to know, so this file guesses. A
+// consumer gets replies if both of these hold:
+//
+//   - Its queue expires or is auto-delete, or a connection to the node has named that queue in reply_to.
+//   - Its latest message had a correlation_id and no reply_to. A temporary queue needs no message yet.
 
 // messageUse is what the messages of a subscription seem to be for. The zero value is a job.
 type messageUse struct {

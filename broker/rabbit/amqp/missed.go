@@ -22,6 +22,13 @@ const (
 type noteKey struct{ queue, node, incarnation, id uint64 }
 
 // watchCopyNotes closes the connections whose exclusive queues may have missed a copy, until the server closes.
+//
+//	what it finds                                          whose connections it closes
+//	a report of a gap, or a note of a restarted node       that queue's
+//	a note that has stayed for missedRounds                that queue's
+//	that the other nodes have deleted the queue            that queue's
+//	no link to the control leader for missedRounds         those of all exclusive queues of this node
+//	a node that is down or has restarted, and has no note  none
 func (s *Server) watchCopyNotes() {
 	var ages map[noteKey]int
 	for cutOff := 0; wait.Tick(s.ctx, missedRound); {

@@ -67,6 +67,10 @@ func (p *publication) admit(copies []quota.Message, debtMax int64) (admitted boo
 }
 
 // debtFor returns the debt up to which a full quota takes a copy. A message that waits for that quota has debtMax.
+//
+// The full quota of another team refuses its copy. Where names and permissions leave the team in doubt, the copy uses
+// the debt first. A commit confirms every copy, so a transaction borrows from that quota before it fails or waits. A
+// source connector waits for the same reason.
 func (p *publication) debtFor(m *quota.Message, full *quota.Shortage, debtMax int64) int64 {
 	c := p.ch.conn
 	switch {

@@ -83,6 +83,9 @@ func (p *publication) lacksControlLeader() bool {
 
 // awaitControlLeader holds the connection and routes a message again, because a refusal would close the connection. The
 // refusal stands if the wait would do harm, or takes as long as a queue may be unavailable.
+//
+// This is for a message without confirms or a transaction. The wait would do harm once lookAhead bytes of input follow
+// the message.
 func (pub *publishing) awaitControlLeader(p *publication) error {
 	began := time.Now()
 	_, err := pub.awaitLimit(limit{

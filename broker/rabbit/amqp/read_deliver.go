@@ -156,6 +156,9 @@ func (rd *reading) sendRecord(r *reader, record *client.Record, again *sentRecor
 //
 // A body is read whole while memory is plentiful. One that is streamed holds up its channel while its queue has no
 // leader.
+//
+// A body above 16 MiB is always streamed, and one above 64 KiB while memory is short. The connection ends if the rest
+// of a streamed body is cut or deleted.
 func (c *connection) contentOf(ctx context.Context, record *client.Record) (m content, err error) {
 	cost := record.Length
 	switch {

@@ -20,6 +20,8 @@ import (
 // A responder's node asks now and then whether the requester is full, and then refuses further replies. Those that are
 // on their way are still kept. So are those of transactions. Far beyond the bound, the requester's connection
 // therefore closes with an error.
+//
+// The replies of a transaction pass the bound, because a responder repeats a request whose commit fails.
 
 const (
 	// WaitingRepliesMax bounds the bytes of the replies that wait for one requester, each with replyOverhead.
@@ -97,6 +99,9 @@ func (w *waitingReplies) remove(n int) bool {
 
 // waitingRepliesMax returns how many replies may wait for all requesters together. Each takes some memory, and is an
 // open delivery of one subscription.
+//
+// That is one reply for each 24 KiB of the memory budget, and at most 131,072. From then on, a requester's bound is 1
+// MiB.
 func (s *Server) waitingRepliesMax() int64 {
 	return min(max(s.o.Memory.Part(memory.PoolDivisor)/replyOverhead, 1<<12), 1<<17)
 }

@@ -11,6 +11,18 @@ import (
 
 // Credit and messages reach a queue on different streams. A queue with a maximum length or a short time to live drops
 // the messages for which no consumer has credit, so a message must not overtake the credit that a client has made.
+//
+// A time to live is short up to a second. These wait for the leaders to have the credit of some consumers:
+//
+//	what waits                                     for which consumers
+//	basic.qos-ok that sets or ends a global count  all of the channel
+//	any other basic.qos-ok                         those whose queue may drop messages
+//	a publish to such a queue, or with an          the connection's consumers of that queue, after their earlier acks
+//	expiration of 0
+//
+// Such a queue could also drop a message that returns to it. Its consumer therefore gets all its assigned messages
+// before basic.cancel-ok, if it reads them within 5 s. It keeps them through a change of leader, and when its count
+// falls. The same holds for a consumer that has had a message with a short expiration.
 
 // settlers are the consumers of a connection whose settles no publish has waited for, by the uids of their queues.
 type settlers struct {

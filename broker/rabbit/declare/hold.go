@@ -12,6 +12,8 @@ import (
 // follow it, can take longer than x-expires on a busy cluster. The client that has declared the queue therefore holds
 // it until x-expires has also passed on a clock that stops while the node works for that client. The queue's leader
 // asks every node for its holds before it ends the queue.
+//
+// Such a declare is refused with 506 if no leader of the queue answers for 30 s.
 
 const (
 	// holdMin is the least time for which a declare holds a queue. It covers the network and the node's scheduling.

@@ -287,6 +287,9 @@ func (q Queue) compare(name string, have, want *control.QueueSpec) error {
 }
 
 // DeclaredMark begins an entry of AcceptedArguments that is only read back. Such an entry matches no argument.
+//
+// A new queue lists in this way the values that the rest of its spec does not show, as in declared:x-delivery-limit=-1.
+// A stream with x-queue-type=none in AcceptedArguments matches a declare without a type.
 const DeclaredMark = "declared:"
 
 // accepts reports whether a spec lists an argument in AcceptedArguments.

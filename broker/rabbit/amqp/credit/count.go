@@ -95,6 +95,8 @@ func (f *Flow) setQos(e Qos) {
 
 // setCount reports whether the running consumers may be affected. Celery raises the count for each task that it holds
 // back, and gets the next ones only then. So on a channel that is known to do that, a small step does not wait.
+//
+// A step is small if the new count is between half and twice the former one.
 func (f *Flow) setCount(count uint64) bool {
 	q := &f.count
 	running := slices.ContainsFunc(f.consumers, func(c *consumer) bool { return c.running && !c.NoAck })

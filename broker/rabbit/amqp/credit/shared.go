@@ -4,6 +4,8 @@ package credit
 // each consumer has credit for all free places, and the first deliveries take them. If the channel then stays full, the
 // other messages return to their queues, and the credit is taken back. A consumer that was passed over in this way gets
 // the next free place, so a queue that answers later is not left out.
+//
+// The channel counts as staying full after 50 ms.
 
 // sharedCount is a channel's global prefetch count.
 type sharedCount struct {

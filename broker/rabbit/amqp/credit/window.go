@@ -79,6 +79,9 @@ func (f *Flow) reviewLater(c *consumer) {
 
 // review gives credit for a burst to a consumer that keeps up. One that is behind keeps it only for messages that would
 // be dropped, and only if it reads or has a prefetch count.
+//
+// A consumer is behind if it begins on a backlog, or has not kept up for a second. One without a prefetch count also
+// gets no burst if its queue has an ack timeout or a delivery limit, unless that queue may drop messages.
 func (f *Flow) review(c *consumer) {
 	w := &c.window
 	w.reviewing = false
