@@ -72,6 +72,9 @@ func tooWeak(target, source QueueSpec, clusterVersion uint32) string {
 //
 // The queues of a cycle must give the same evidence, so none of them could be changed first. One that stays in its
 // cycle may therefore differ from its neighbours there. Dead letters wait until they are alike again.
+//
+// The state machine applies this rule, so two concurrent changes cannot evade it. Bindings change too often for such a
+// rule, so the mover checks each target before each move.
 func (t queueTable) admitDeadLetters(name string, spec *QueueSpec, sources []string, clusterVersion uint32) *Error {
 	refuse := func(field, format string, args ...any) *Error {
 		return invalid(KindQueue, name, field, field+" "+format, args...)

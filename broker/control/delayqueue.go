@@ -11,6 +11,11 @@ import (
 
 // A delayed exchange keeps its messages in a queue of its own, which names the exchange as its dead-letter exchange.
 // The control leader creates that queue, and lets it expire once it is empty and has no such exchange.
+//
+// The queue has three replicas once the cluster has three members. It takes no policy and no defaults, lists leave it
+// out, and only an admin reaches it by its name. The entry that deletes the exchange deletes the queue too, unless the
+// exchange ends with its last binding. A backup copies the queue before its targets, as it does any source of dead
+// letters.
 
 const (
 	fieldDelays = "spec.delays"

@@ -16,6 +16,8 @@ import (
 
 // The import of release 0.7.0 has written a prefix of the default virtual host as "shop*", which also covers a host
 // shop-eu. From feature.ComputedPolicies on, the registry stores that as "shop*@/". Replay depends on this file.
+//
+// An export may show no sign of the import, so the registry repeats this for each later spec of such a client.
 
 // ClientOrigin is the part of a client's Definition that tells who has created the client.
 type ClientOrigin struct {

@@ -351,6 +351,11 @@ func (r *LeaderReconciler) node(t *task, n *Node, s *State) outcome {
 }
 
 // awaitsClients reports whether the removal of a node must wait for its clients; see Options.DrainClients.
+//
+// An AMQP client cannot take its open deliveries to another node. The control leader therefore asks the node to close
+// its AMQP listener, and waits up to 45 s for the answer. A new control leader asks again. The node also sends the
+// clients for which it forwards to other nodes. It stays a member for another second, in which their receives can
+// withdraw their leases.
 func (r *LeaderReconciler) awaitsClients(number uint64) bool {
 	return r.o.DrainClients != nil && r.rt.Reachable(number) && !r.o.DrainClients(number)
 }

@@ -9,6 +9,10 @@ const numberOwners = 70
 
 // Owners says which auto-delete queues have lost their last consumer, and which are in use again. Routing treats the
 // former as ownerless; see routing.Table.SetOwnerless. It needs cluster version 12.
+//
+// Every node routes by the registry, but only a queue's leader knows its consumers, so that leader proposes this. A
+// consumer that may resume still counts, so a change of leader moves no keys. While the registry names any queue, each
+// leader compares it with its own queues four times a second. That corrects a late entry of an earlier leader.
 type Owners struct {
 	Gone, Back []uint64 // the uids of queues
 }

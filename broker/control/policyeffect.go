@@ -12,6 +12,10 @@ import (
 
 // This file has the pure functions that give a queue and an exchange their effective specs. State.Apply depends on
 // them, so a change of their results needs a cluster version.
+//
+// They cannot fail: a queue leaves out a key that it cannot take, such as a dropping length beside message groups. A
+// policy replaces a value from QueueDefaults, where it would only lower an argument. Defaults are copied at a queue's
+// creation, so their edit touches no backlog.
 
 // LoadingLifetime replaces the lifetime of a queue that could expire before a restore is complete. By this value a
 // later run knows the queue from one that the operator has created.

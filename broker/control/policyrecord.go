@@ -12,6 +12,10 @@ import (
 
 // An effective spec records its policies, and what was declared in their place. It can therefore be written back, or
 // to another cluster. This file takes the declare from such a spec.
+//
+// Exports, backups and editors therefore need no rule of their own. If a new queue names a policy that its host lacks,
+// and no other matches, the registry stores one for exactly that name. A restore of one queue thus keeps its
+// dead-letter route.
 
 // PolicyRecord is the field Policies of a queue's spec.
 type PolicyRecord struct {
@@ -209,6 +213,9 @@ func (s ExchangeSpec) withoutPolicy(name string) ExchangeSpec {
 }
 
 // Exempt returns the mutation of a queue or an exchange so that this takes no policy.
+//
+// A client that may declare only below x/ must not reach the dead-letter exchange of a policy of the host /. What it
+// creates is therefore exempt. No later change of permissions ends that.
 func (m Mutation) Exempt() Mutation {
 	if m.Queue != nil {
 		record := m.Queue.PolicyRecord()

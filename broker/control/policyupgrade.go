@@ -15,6 +15,10 @@ import (
 
 // This file converts the effective specs that release 0.7.0 has stored, in the entry that raises the cluster version.
 // The values of its imports become policies that list their names; see policylists.go. Replay depends on it.
+//
+// The conversion computes each lasting queue again. One that would get other values keeps its spec as its declare, and
+// the patterns leave it out. Converted policies do not overlap and have a high priority, so the real ones can replace
+// them one at a time.
 
 // policyScope is the resources among which at most one converted policy matches a name.
 type policyScope struct {

@@ -64,6 +64,10 @@ type Options struct {
 // Lead and Follow when this node gains and loses the control leadership. Call Step after any of these or Wake, and when
 // the wait that Step returned is over. The State passed to Step must be committed and flushed on this node, so that a
 // change on disk cannot outlive the entry that caused it.
+//
+// A runtime error becomes a condition, and is retried with a bounded backoff. Three cases are left to an operator, who
+// resolves them with Recover or a Refounding: an owner whose disk is gone, a group without a majority of its disks, and
+// a group that has lost its only incoming voter during the joint configuration.
 type Reconciler struct {
 	rt     Runtime
 	o      Options

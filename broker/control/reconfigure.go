@@ -45,6 +45,10 @@ func (r *NodeReconciler) advanceStep(
 // the work of a newer one. Every replica that joins a group has a new id, so the configuration exposes a stale copy: it
 // has a member that the copy cannot know, or lacks one that the copy expects. The remaining differences concern only
 // learners, and are harmless.
+//
+// Two more rules keep a stale copy from restoring old members. Voters change only in Switching, and only if all new
+// voters are members already. A switch whose learner is lost is cancelled by removing that learner first, so no node
+// can complete it.
 func upToDate(step Step, rows []Replica, have []Member, version uint64) bool {
 	if step != Switching {
 		return sameVoters(rows, have, version)

@@ -11,6 +11,9 @@ import (
 
 // replicaMoves begins the moves of repairs, drains and rebalances, one entry at a time. It is the work of one task
 // on the control leader. The registry holds the moves that have begun, so a new leader only plans the rest again.
+//
+// The plan counts its own moves. Sizes, free space and the time for which a node has been unreachable stay in the
+// leader's memory, so they add no entries.
 type replicaMoves struct {
 	r *LeaderReconciler
 	// unreachableSince is by node number. It starts empty under each leader.

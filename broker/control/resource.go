@@ -149,6 +149,8 @@ type Status struct {
 	Phase              Phase  `json:"phase"`
 	// Destroying says that draining is over and the data is being deleted. It is never cleared, and the queue is never
 	// opened again, even after a restart.
+	//
+	// A node that crashed during the deletion would otherwise open the remains, or report them as damage.
 	Destroying bool `json:"destroying,omitempty"`
 	// Epoch counts the placement decisions and their steps. Each names the previous epoch, so one of two concurrent
 	// decisions is refused.

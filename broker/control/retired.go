@@ -9,6 +9,8 @@ import (
 
 // Retired is a replica that has left its placement and that its node must still destroy, or a connector that it must
 // still stop. The node does not open the group again before that.
+//
+// A node that was down during a deletion finds its replica here, so the queue's name can be used again at once.
 type Retired struct {
 	Kind    Kind
 	UID     uint64

@@ -8,6 +8,10 @@ import (
 )
 
 // This file records what was revoked, so that an old manifest or backup does not bring it back unasked.
+//
+// A spec with a revoked secret is a harm, and a restore leaves it out. The record takes at most about 2 MB. A cluster
+// that replaces a lost one cannot know what was revoked after its backup, so the chart also keeps the logins of its
+// manifests in a Secret.
 
 const (
 	// RevocationsMax is how many revocations the registry keeps. A further one replaces the oldest.

@@ -16,6 +16,10 @@ import (
 //
 // It is made of parts. A part owns its fields, and gets the other parts that it needs as arguments. State itself
 // dispatches the commands, and keeps the rules that span most parts: a resource's life, setters and dead-letter routes.
+//
+// The registry is the state machine of group 1, which the same code creates, recovers and inspects as a queue's group.
+// Its first entry is empty, so that no resource gets the id 1. A resource's id and version are indexes of entries. A
+// node therefore proposes one change at a time, and the next after that one is flushed.
 type State struct {
 	version        uint64 // index of the last entry applied
 	clusterVersion uint32 // of the highest Raise; 0 before the first

@@ -199,6 +199,9 @@ func WrapPlain(user, password string) (string, error) {
 }
 
 // saltOf returns what takes the place of a random salt in the hashes of an import.
+//
+// An import needs no cluster and prints only hashes. With a random salt, the cluster could not recognize a revoked
+// password among them. A password that somebody types keeps a random salt, which rules out tables for common names.
 func saltOf(user string) [sha256.Size]byte { return sha256.Sum256([]byte("weida password\n" + user)) }
 
 // Origin says which function has made a hash.
