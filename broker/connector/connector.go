@@ -13,6 +13,17 @@ import (
 )
 
 // Connector is one connector that can be run.
+//
+// Run may be called again, also by another process, or on another node that has the directory. A lock file keeps out a
+// second file connector with the same uid. Any goroutine may call Status. Run and Forget must not overlap with
+// themselves or each other.
+//
+// A file connector's memory is bounded by the number of messages in flight, whatever their length. A connector to
+// another broker holds whole bodies: windowBytes, and the message or batch that exceeds it.
+//
+// If a connector is deleted while its node is down, the queue's leader removes its producers or its subscription. It
+// checks after each deletion, and once a minute. The files .weida-connector-UID.* then stay in the connector directory,
+// and may be removed. The queues' leaders always do this for a source that publishes to an exchange.
 type Connector interface {
 	// Run moves messages until ctx ends or nothing is left to do, and then returns nil. It returns a *SpecError for an
 	// invalid spec. Every other error is retried, and shown by Status.

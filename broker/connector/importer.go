@@ -22,6 +22,8 @@ const heldWindows = 4
 //
 // Unless the messages have positions, a failure on weida's side does not end the connection. Some brokers count each
 // closed connection as a failed delivery, and drop the message after a few.
+//
+// A message that was stored with less evidence than the spec's is published again.
 type importer struct {
 	c      *remote
 	client *client.Client

@@ -14,6 +14,9 @@ import (
 //     source, which passes a message only when all its copies are stored. The Low in any one queue holds for all.
 //   - An exchange fences no producer. The markers, and a fence that publishes nothing, are in the oldest of its queues.
 //   - A message without a position is numbered from the clock, and keeps its sequence until all its copies are stored.
+//
+// Each partition counts against the limit of producers in each queue that it reaches. The markers and the fence are up
+// to four more.
 
 // errFenceEnded ends an attempt that may no longer be the only reader of its partitions.
 var errFenceEnded = &wire.Error{

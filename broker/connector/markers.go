@@ -10,6 +10,10 @@ import (
 // A marker is a producer that publishes nothing. Its registration in the queue records that a source has read a topic
 // or stream, which outlasts the topic and the node. Its id has the form of a partition's, so it is removed with the
 // connector. Queues store these ids, so they may not change between releases.
+//
+// A Kafka or JetStream source has one marker for the name, and one for the id. They tell any node that startAt no
+// longer applies, and whether the topic was created again. A third keeps that report. A source without markers and
+// without a position takes its start for the first.
 func (c *remote) markerID(name, id string) string {
 	return c.producerID("marker\x00" + name + "\x00" + id)
 }

@@ -14,6 +14,8 @@ import (
 // A cluster that is restored from a backup may use the connector directory of its original, and gives out the same
 // uids. An owner file therefore names the connector that last used a state file, or that last wrote a sink's file.
 // It is apart from the state file, because a release refuses a state with an unknown field.
+//
+// A connector that finds another owner starts as a new one.
 
 // claim makes this connector the owner of its files. It removes a state that another connector has made obsolete.
 func (c *file) claim(at place) error {

@@ -29,6 +29,12 @@ var errRewind = fmt.Errorf("connector: the queue has lost confirmed messages: %w
 // Each publish names the lowest position that is not settled as its Low, and the queue stores that with the message.
 // After a crash, every position below the queue's low is therefore settled, and the queue itself recognises the repeats
 // from there on. A refused message keeps the low from passing it.
+//
+// The producer's id is connector-UID-HASH. Three limits follow:
+//
+//   - Only messages within 1024 consecutive positions are in flight together, so a sparse selection moves more slowly.
+//   - Rewinding the other broker stores nothing again. To read messages again, create the connector again.
+//   - Each partition counts against the queue's limit of producers, until the connector is deleted.
 type partition struct {
 	id       string
 	queue    string           // empty if it publishes to an exchange

@@ -28,6 +28,10 @@ const (
 
 // sink is one attempt to consume. One goroutine writes records. Another flushes and accepts whatever was written during
 // its previous flush, so there is no timer.
+//
+// The sink must be the file's only writer. Before it accepts messages, it reads their records back from the file that
+// has its name. If they are not there, the file was rotated: the messages stay in the queue, and the sink opens that
+// name again.
 type sink struct {
 	c  *file
 	at place

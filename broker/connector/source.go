@@ -27,6 +27,11 @@ const (
 var errDisconnected = errors.New("connector: the stream to the queue has ended")
 
 // source is one attempt to publish.
+//
+// The producer id is connector-UID, and a line's number is its sequence. At a start, the source sends again the lines
+// that may have been in flight, and the queue recognizes those that it has. Losing the state file therefore neither
+// loses nor duplicates a line. A line that was stored with less evidence than requested is not sent again; Status
+// counts it.
 type source struct {
 	c     *file
 	at    place

@@ -30,6 +30,8 @@ type config struct {
 	value string
 	// inherited is set if the topic has no value of its own. The value is then the default of the broker that answered.
 	// Other brokers and the controller may have other defaults.
+	//
+	// No broker reports the controller's default for unclean.leader.election.enable.
 	inherited bool
 }
 

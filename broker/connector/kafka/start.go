@@ -15,6 +15,18 @@ import (
 	"weida/broker/connector/driver"
 )
 
+// This file decides where a source begins. docs/connectors/brokers.md has the cases, and these rules add to them:
+//
+//   - A source without offsets reads a partition of which the queue has had nothing from offset 0. It stops with
+//     PositionLost if Kafka has removed any of those records, or of the last ones that were in flight together.
+//   - A new group skips removed records only if the node has reported PositionLost since it started. Otherwise the
+//     source reports it first, and needs another new name.
+//   - The queue remembers which topics a source has read, so startAt: end skips records once. A topic of the same name
+//     in another Kafka cluster counts as created again.
+//   - Before Kafka 2.8 there are no topic ids, so the queue cannot say where it ends. A source without offsets then
+//     reads from offset 0 again, and does not report a topic that was created again. Records in a format before Kafka
+//     0.11 are also read again, but stored once.
+
 // start is what a source knows when it decides where to continue.
 type start struct {
 	own   offsets // that a source has committed in the group

@@ -17,16 +17,18 @@
 //
 // # Sources from queues
 //
-// A quorum queue counts deliveries against its delivery-limit. Each item names an event, and then how many it costs:
+// A quorum queue counts deliveries against its delivery-limit:
 //
-//   - The source cannot start: weida's queue is missing, or the spec is overstated. None.
-//   - weida's queue is full or unavailable, or the source has stopped at an unfit message. At most one. RabbitMQ ends
-//     the connection after consumer_timeout, or sooner if the source has stopped reading because 8 MiB wait (16 MiB
-//     with AMQP 1.0). The source connects again only after weida's queue has taken the oldest message.
-//   - weida's queue takes messages, but needs longer than that for a window of them. One for each connection that
-//     RabbitMQ ends. A smaller window avoids it.
-//   - The node restarts, the spec changes, or the network fails. One each time. They add up only for a message that is
-//     not stored in between, as when a node keeps restarting while its queue is full.
+//	event                                                                  deliveries that it costs
+//	the source cannot start, as with a missing queue or a wrong spec       none
+//	weida's queue is full or unavailable, or a message is unfit            at most one
+//	weida's queue takes a window of messages too slowly                    one for each connection that RabbitMQ ends
+//	the node restarts, the spec changes, or the network fails              one each time
+//
+// RabbitMQ ends a connection after consumer_timeout, or sooner if the source has stopped reading because 8 MiB wait
+// (16 MiB with AMQP 1.0). A smaller window avoids that with a slow queue. With a full one, the source connects again
+// only after the queue has taken the oldest message. The costs add up only for a message that is not stored in between,
+// as when a node keeps restarting while its queue is full.
 //
 // # Sources from streams
 //
