@@ -19,6 +19,12 @@ const electionWait = 5 * time.Second
 // follower keeps a node that was stopped, paused or cut off from routing by bindings that have changed meanwhile. It
 // asks the control leader only while messages arrive. While the leader answers neither this node nor one that it
 // reaches, no message waits for it.
+//
+// It asks twice in each RoutesAge. Without a control leader, one message waits for RoutesAge, and the others pass.
+//
+// If the leader does not answer, the node borrows a snapshot of the registry from a node that has caught up. Only
+// routing reads that snapshot, and only until the node's own log has reached it. Refusing to confirm would need no
+// snapshot, but any new binding would then stop all publishers of the node.
 type follower struct {
 	ctx     context.Context
 	catchUp func(context.Context) bool

@@ -17,6 +17,11 @@ import (
 // Publishers do not wait for an exclusive queue whose node is down, and a node that is only paused looks the same. The
 // keeper therefore confirms such copies, and leaves them in their target's backlog. It does so only for a queue that a
 // note in the control log names. docs/internals/design.md has the reasons.
+//
+// The keeper clears its note when all kept copies are stored. If it gives one up, the note stays, and it sends that
+// queue nothing more until it has reported the gap. If the failed link is the one to the control leader, another node
+// proposes the note. A copy without a note fails like one for any unavailable queue. Dead letters wait in their source
+// instead of a backlog, and are left out only after such a note.
 
 const (
 	// KeptMax limits the bytes of the copies that a node keeps.

@@ -10,6 +10,11 @@ import (
 // A publisher may go on at another node while its last node keeps a confirmed copy. The later copy must not overtake
 // that one. A target therefore asks each other node with a note for its queue when it has confirmed its oldest kept
 // copy. No two nodes can wait for each other: a copy begins before it is confirmed, and no answer is too early.
+//
+// The asking node converts that time with a fresh reading of the other's clock. The result is late by at most the delay
+// of a reply, which is less than a client needs to connect. The node catches up with the control log for the first copy
+// of each connection, so that it knows every note. Ordering the copies by their notes would be simpler, but fails a
+// publisher that moves to a node whose note is the older one.
 
 const (
 	// exactTurns is how often a target waits for other nodes before it takes turnSlack. Busy nodes would otherwise take

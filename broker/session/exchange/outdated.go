@@ -21,6 +21,8 @@ import (
 // A node that is cut off from all that know the control leader goes on with the bindings that it has. It cannot tell
 // that case from a cluster without a majority. It records which bindings it has used, and compares them with the
 // current ones when it has caught up.
+//
+// A node that never returns has only the warning in its log.
 
 // OutdatedFile has that record while the node is cut off, so that a restart does not hide the gap.
 const OutdatedFile = "outdated-routes"
