@@ -17,6 +17,10 @@ type channelStream struct{ opened atomic.Bool }
 
 // serveChannels serves a stream that began with OPEN_CHANNELS. Each channel is served like a stream. When the node
 // stops, the stream ends after its last channel.
+//
+// With a stream per queue, each stream costs QUIC a frame, a write and a wake-up for a few messages, and a connection
+// holds only 64 streams. Channels put the frames of all queues into one write. ALPN negotiates them, because it costs
+// no round trip.
 func (s *session) serveChannels(ctx context.Context, stream channel.Stream, r *wire.Reader) {
 	if !transport.HasChannels(s.conn.Protocol()) || s.channels.opened.Swap(true) {
 		s.refuse(stream, &wire.Error{

@@ -16,6 +16,9 @@ import (
 
 // A connection to a node is given up before its idle timeout if two signs agree: the node does not answer on it, and
 // the link to that node is down. A node knows its own links. A client asks another node with WATCH_NODE.
+//
+// A node never answers WATCH_NODE for its own key. The Go client still sends it to the silent node, because a restarted
+// process answers only a packet of more than 42 bytes with a stateless reset.
 
 // Links says which other nodes this one reaches. Any goroutine may call it.
 type Links interface {

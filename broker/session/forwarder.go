@@ -16,6 +16,8 @@ import (
 // A dead node cannot end the streams that it has forwarded, and its consumers would get messages until the idle
 // timeout. So the streams that take messages end once the link to their node is down and a probe gets no answer. The
 // connection and its other streams stay: if the node was only paused, its publishes still get their answers.
+//
+// The probe is a body stream that is reset at once. A consumer with a token then has 15 s to resume.
 
 // probesMax limits the probes of one connection. Each holds one of the other node's slots for bodies, until that node
 // drops it as an orphan.

@@ -307,6 +307,15 @@ func (s *Server) Context() context.Context { return s.work }
 func (s *Server) StopForwarding() { s.stopForwarding() }
 
 // Stop makes the server take no new work. Streams answer what they have read, and then end.
+//
+// A node that stops takes these steps, and calls Stop for step 4:
+//
+//  1. It announces that it stops, so its leaders transfer to other nodes. The queues that it still serves stop their
+//     time.
+//  2. Its HTTP requests and connectors finish, because they must withdraw what they have fetched.
+//  3. Its streams to exchanges end, because their copies need the node too.
+//  4. Each stream answers what has arrived, and ends with the code stopping. A message without an answer was therefore
+//     not stored. Closing at once would make a whole window of publishes indeterminate.
 func (s *Server) Stop() {
 	// A context ends its children one by one. A forwarded stream that saw only work end would close as if its client had
 	// left, and the leader would take back the client's deliveries.

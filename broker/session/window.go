@@ -14,6 +14,10 @@ import (
 
 // sendWindow holds back the deliveries of a stream that began with OPEN_PACED; see wire.Fetch. The zero value holds
 // back none.
+//
+// An AMQP consumer needs credit for a whole burst, because some queues drop the messages for which no consumer has
+// credit. Those bodies may not fit into memory, so the leader holds them back by a limit in bytes. A client that
+// stopped reading its stream instead would delay the answers to its settles, and would learn late of a new leader.
 type sendWindow struct {
 	changed  chan struct{} // nil unless the stream is paced
 	limit    atomic.Uint64
