@@ -80,9 +80,6 @@ func (n *Node) newRouter(dir datadir.Dir) *exchange.Router {
 		OldestKept: func(ctx context.Context, node, uid uint64) (time.Time, error) {
 			return n.ops.OldestKept(ctx, node, uid)
 		},
-		FindCopy: func(ctx context.Context, uid uint64, id exchange.CopyID) (exchange.FoundCopy, error) {
-			return n.ops.FindCopy(ctx, uid, id)
-		},
 	})
 }
 

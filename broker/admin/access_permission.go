@@ -7,7 +7,6 @@ import (
 	"weida/broker/admin/httpapi"
 	"weida/broker/api/status"
 	"weida/broker/control"
-	"weida/broker/control/feature"
 	"weida/broker/wire/routing"
 )
 
@@ -53,11 +52,9 @@ func (s *resourceRoutes) mayChange(c *httpapi.Call, m control.Mutation) error {
 func (s *resourceRoutes) mayBind(c *httpapi.Call, r status.BindRequest, remove bool) error {
 	statesCreators := r.Restore
 	who, _ := c.Principal() // an error comes with the zero Principal
-	var byPublish bool
-	s.node.ReadState(func(state *control.State) { byPublish = state.ClusterVersion() >= feature.BindsByPublish })
 	for _, b := range r.Bindings {
 		statesCreators = statesCreators || len(b.CreatedBy) > 0
-		if byPublish && who.MayBindByPublish(cmp.Or(b.Exchange, b.Queue)) {
+		if who.MayBindByPublish(cmp.Or(b.Exchange, b.Queue)) {
 			continue
 		}
 		need, target := httpapi.QueueAdmin, b.Queue

@@ -55,7 +55,7 @@ func admitQueueToPolicies(who access.Principal, state *control.State, m control.
 	if moves && state.WithPolicies(m).Queue.PolicyRecord().GivesRoute() {
 		return m, httpapi.NotAllowed(movesRoute)
 	}
-	enters := (moves || !exists) && declaresOnlyInside(state, who.Permissions.Admin, prefix, m.Name)
+	enters := (moves || !exists) && declaresOnlyInside(who.Permissions.Admin, prefix, m.Name)
 	if enters || old.Spec.PolicyRecord().Exempt {
 		return m.Exempt(), nil
 	}
@@ -72,7 +72,7 @@ func admitExchangeToPolicies(who access.Principal, state *control.State, m contr
 	if moves && state.WithPolicies(m).Exchange.AlternateExchange != m.Exchange.AlternateExchange {
 		return m, httpapi.NotAllowed(movesRoute)
 	}
-	enters := (moves || !exists) && declaresOnlyInside(state, who.Exchanges.Admin, prefix, m.Name)
+	enters := (moves || !exists) && declaresOnlyInside(who.Exchanges.Admin, prefix, m.Name)
 	if enters || (old.Spec.IsExempt() && m.Exchange.DeclaredArguments != "") {
 		return m.Exempt(), nil
 	}
@@ -81,10 +81,10 @@ func admitExchangeToPolicies(who access.Principal, state *control.State, m contr
 
 // declaresOnlyInside reports whether some permissions cover a name of the virtual host with a prefix only as one of an
 // inner host, as "x/*" does with the name "x/jobs" of the default host.
-func declaresOnlyInside(state *control.State, permissions []string, prefix, name string) bool {
+func declaresOnlyInside(permissions []string, prefix, name string) bool {
 	first, _, hasSlash := strings.Cut(strings.TrimPrefix(name, prefix), "/")
 	others := slices.DeleteFunc(slices.Clone(permissions), func(entry string) bool {
 		return strings.HasPrefix(entry, prefix+first+"/") && strings.HasSuffix(entry, "*")
 	})
-	return hasSlash && !control.Covers(others, name) && state.ClusterVersion() >= feature.ComputedPolicies
+	return hasSlash && !control.Covers(others, name)
 }

@@ -8,7 +8,6 @@ import (
 	"weida/broker/admin/httpapi"
 	"weida/broker/api/status"
 	"weida/broker/control"
-	"weida/broker/control/feature"
 	"weida/internal/lists"
 )
 
@@ -40,9 +39,7 @@ func (o *observer) cluster(ctx context.Context) *status.Cluster {
 
 func (o *observer) addOthers(ctx context.Context, k *status.Cluster) *status.Cluster {
 	inFull := len(k.Registry.Queues)
-	if k.Registry.ClusterVersion >= feature.BriefReports {
-		inFull -= lists.Sum(k.Facts[0].Dormant, func(part []status.DormantReplica) int { return len(part) })
-	}
+	inFull -= lists.Sum(k.Facts[0].Dormant, func(part []status.DormantReplica) int { return len(part) })
 	ctx, cancel := context.WithTimeout(ctx, factsTimeout+time.Duration(max(inFull, 0))*factsTimePerQueue)
 	defer cancel()
 	k.Facts = append(k.Facts, o.node.Others(ctx)...)
@@ -101,11 +98,7 @@ func (o *observer) pagePresenter(ctx context.Context, reg status.Registry, page 
 	if len(reg.Nodes) < 2 || len(page) == 0 {
 		return o.localPresenter()
 	}
-	covered := len(page)
-	if reg.ClusterVersion < feature.BriefReports {
-		covered = len(reg.Queues)
-	}
-	ctx, cancel := context.WithTimeout(ctx, factsTimeout+time.Duration(covered)*factsTimePerQueue)
+	ctx, cancel := context.WithTimeout(ctx, factsTimeout+time.Duration(len(page))*factsTimePerQueue)
 	defer cancel()
 	facts := o.node.QueueFacts(ctx, lists.Map(page, func(q control.Queue) uint64 { return q.Metadata.UID }))
 	o.stalls.Recall(&facts[0])

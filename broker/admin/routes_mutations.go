@@ -11,7 +11,6 @@ import (
 	"weida/broker/api/harm"
 	"weida/broker/api/status"
 	"weida/broker/control"
-	"weida/broker/control/feature"
 	"weida/broker/control/kinds"
 	"weida/internal/text/duration"
 )
@@ -205,21 +204,16 @@ func (s *resourceRoutes) propose(c *httpapi.Call, k *kind, m control.Mutation, d
 		return s.commit(c, k, m, dry)
 	}
 	who, _ := c.Principal() // mayChange has had its error
-	var stored control.Mutation
 	s.node.ReadState(func(state *control.State) {
 		if isInProcess(c) || !who.IsAdmin() { // an admin's manifest or backup is exact
 			m = state.InInnermostHost(m)
 		}
 		m, err = admitToPolicies(who, state, m)
-		stored = m
-		if state.ClusterVersion() < feature.ComputedPolicies {
-			stored = state.WithPolicies(m)
-		}
 	})
 	if err != nil {
 		return control.Result{}, err
 	}
-	return s.commit(c, k, stored, dry)
+	return s.commit(c, k, m, dry)
 }
 
 // withPolicies returns a mutation with the spec that would take effect.

@@ -9,7 +9,6 @@ import (
 
 	"weida/broker/cluster/registry"
 	"weida/broker/control"
-	"weida/broker/control/feature"
 	"weida/broker/queue/engine"
 	"weida/internal/host/wait"
 )
@@ -106,7 +105,7 @@ func (o *owners) compare(ctx context.Context, uids []uint64) (c control.Owners) 
 			k, exists := s.QueueOf(uid)
 			ownerless = ownerless && !s.CollectsResults(&k)
 			switch {
-			case !exists || k.Metadata.DeletionTimestamp != 0 || s.ClusterVersion() < feature.OwnerlessQueues:
+			case !exists || k.Metadata.DeletionTimestamp != 0:
 			case ownerless == control.RoutesOf(s).IsOwnerless(uid):
 			case ownerless:
 				c.Gone = append(c.Gone, uid)

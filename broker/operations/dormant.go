@@ -2,11 +2,9 @@ package operations
 
 import (
 	"context"
-	"time"
 
 	"weida/broker/api/status"
 	"weida/broker/cluster/dormant"
-	"weida/broker/operations/dormantparts"
 )
 
 // This file answers for dormant replicas from their summaries, so that monitoring opens none.
@@ -49,13 +47,6 @@ func dormantCounts(uid uint64, l *status.Live) status.QueueCounts {
 		UID: uid, Term: l.Term, Ready: l.Ready, Delayed: l.Delayed, Dead: l.Dead, In: l.In, Accepted: l.Accepted,
 		Failed: l.Released + l.Rejected + l.TimedOut, Dormant: true,
 	}
-}
-
-// withZeroRates returns the counts of a dormant queue with the earlier counts that release 0.7.0 needs for its rates.
-func withZeroRates(counts status.QueueCounts) status.QueueCounts {
-	counts.Earlier = new(counts)
-	counts.WindowMS = time.Second.Milliseconds()
-	return counts
 }
 
 // wakeWait limits the wait for the leader of a dormant queue. It ends before a caller asks the next node.

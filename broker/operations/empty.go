@@ -6,7 +6,6 @@ import (
 
 	"weida/broker/api/status"
 	"weida/broker/control"
-	"weida/broker/control/feature"
 	"weida/internal/lists"
 )
 
@@ -30,7 +29,7 @@ var dormantAndEmpty = nodeFunc("dormantAndEmpty",
 
 // EmptyQueues implements admin.Node.
 func (o *Node) EmptyQueues(ctx context.Context, queues []status.EmptyQueue) []status.EmptyQueue {
-	if o.cluster.Version() < feature.EmptyQueues || !o.cluster.CatchUp(ctx) { // the placements must be current
+	if !o.cluster.CatchUp(ctx) { // the placements must be current
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)

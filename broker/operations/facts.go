@@ -8,8 +8,6 @@ import (
 	"weida/broker/api/status"
 	"weida/broker/cluster/dormant"
 	"weida/broker/control"
-	"weida/broker/control/feature"
-	"weida/broker/operations/dormantparts"
 	"weida/broker/queue"
 	"weida/broker/queue/engine"
 	"weida/internal/host/wait"
@@ -213,9 +211,6 @@ func (o *Node) QueueFacts(ctx context.Context, uids []uint64) []status.Facts {
 
 // othersBriefly asks about some queues, or all if uids is empty. own has this node's dormant replicas of them.
 func (o *Node) othersBriefly(ctx context.Context, own dormantparts.Parts, uids []uint64) []status.Facts {
-	if o.cluster.Version() < feature.BriefReports {
-		return o.otherFacts(ctx, allGroups)
-	}
 	request := briefRequest{own.Digests(), uids}
 	return o.askForFacts(ctx, func(node uint64) (*status.Facts, error) {
 		reply, err := readBriefFacts.on(ctx, o, node, request)

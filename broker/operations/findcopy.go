@@ -5,13 +5,27 @@ import (
 
 	"weida/broker/access"
 	"weida/broker/queue"
-	"weida/broker/session/exchange"
 	"weida/broker/wire"
 )
 
-var findCopy = declareOnLeader(leaderCall[exchange.CopyID, exchange.FoundCopy]{
+// copyID identifies the copies of a message by an idempotency key, by a sequence, or by both.
+type copyID struct {
+	Key      string `json:"key,omitempty"`
+	Producer string `json:"producer,omitempty"`
+	Seq      uint64 `json:"seq,omitempty"`
+}
+
+// foundCopy is what a queue knows of a copyID.
+type foundCopy struct {
+	Known bool   `json:"known,omitempty"`
+	Next  uint64 `json:"next,omitempty"` // the producer has used no sequence from this one on
+}
+
+// Only a node of release 0.8.0 makes this call, for some time after its cluster has reached version 12. Without an
+// answer, it refuses the delayed message that it asks about.
+var _ = declareOnLeader(leaderCall[copyID, foundCopy]{
 	name: "findCopy",
-	serve: func(l ledQueue, _ context.Context, id exchange.CopyID) (found exchange.FoundCopy, _ *wire.Error) {
+	serve: func(l ledQueue, _ context.Context, id copyID) (found foundCopy, _ *wire.Error) {
 		if id.Producer != "" {
 			l.q.Read(func(s *queue.State) { found.Known, found.Next = s.KnowsSequence(id.Producer, id.Seq) })
 		}
@@ -21,8 +35,3 @@ var findCopy = declareOnLeader(leaderCall[exchange.CopyID, exchange.FoundCopy]{
 		return found, nil
 	},
 })
-
-// FindCopy is exchange.Options.FindCopy.
-func (o *Node) FindCopy(ctx context.Context, uid uint64, id exchange.CopyID) (exchange.FoundCopy, error) {
-	return findCopy.onLeader(ctx, o, uid, id)
-}

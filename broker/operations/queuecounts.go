@@ -7,8 +7,6 @@ import (
 
 	"weida/broker/api/status"
 	"weida/broker/control"
-	"weida/broker/control/feature"
-	"weida/broker/operations/dormantparts"
 	"weida/broker/queue/engine"
 	"weida/broker/queue/traffic"
 	"weida/broker/rabbit/amqp"
@@ -32,7 +30,7 @@ var countOne = declareOnLeader(leaderCall[none, status.QueueCounts]{
 		return counts, nil
 	},
 	dormant: func(o *Node, uid uint64, live *status.Live) status.QueueCounts {
-		counts := withZeroRates(dormantCounts(uid, live))
+		counts := dormantCounts(uid, live)
 		counts.Leader = o.number()
 		return counts
 	},
@@ -45,7 +43,7 @@ func (o *Node) QueueCounts(ctx context.Context, uid uint64) (status.QueueCounts,
 	return counts, err
 }
 
-// countLed takes the digests of the asking node's dormant replicas, and leaves those out. Release 0.7.0 sends none.
+// countLed takes the digests of the asking node's dormant replicas, and leaves those out.
 var countLed = nodeFunc("ledCounts",
 	func(o *Node, _ context.Context, known knownParts) (list []status.QueueCounts, _ error) {
 		replicas, links := o.replicas(), o.links()
@@ -55,14 +53,14 @@ var countLed = nodeFunc("ledCounts",
 					list = append(list, counts)
 				}
 			} else if live, answers := o.dormantLive(s); answers {
-				list = append(list, withZeroRates(dormantCounts(k.Metadata.UID, &live)))
+				list = append(list, dormantCounts(k.Metadata.UID, &live))
 			}
 		}
 		_, others := replicas.dormant.Split(known.Digests)
 		for _, part := range others {
 			for _, r := range part.Replicas {
 				if links.Answers(part.Members, &r) {
-					list = append(list, withZeroRates(dormantCounts(r.UID, r.Live)))
+					list = append(list, dormantCounts(r.UID, r.Live))
 				}
 			}
 		}
@@ -77,10 +75,7 @@ type knownParts struct {
 // leaders did not answer.
 func (o *Node) AllQueueCounts(ctx context.Context) map[uint64]*status.QueueCounts {
 	own, members := o.replicas(), o.Nodes()
-	var known knownParts
-	if o.cluster.Version() >= feature.BriefReports {
-		known.Digests = own.dormant.Digests()
-	}
+	known := knownParts{own.dormant.Digests()}
 	answers := askAll(members, func(member *control.Node) []status.QueueCounts {
 		list, _ := countLed.on(ctx, o, member.Number(), known) // empty after an error
 		now := time.Now()
@@ -97,9 +92,7 @@ func (o *Node) AllQueueCounts(ctx context.Context) map[uint64]*status.QueueCount
 			}
 		}
 	}
-	if len(known.Digests) > 0 {
-		o.addDormantCounts(all, own.dormant)
-	}
+	o.addDormantCounts(all, own.dormant)
 	return all
 }
 

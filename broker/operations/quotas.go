@@ -7,7 +7,6 @@ import (
 	"weida/broker/api/status"
 	"weida/broker/cluster"
 	"weida/broker/cluster/dormant"
-	"weida/broker/control/feature"
 	"weida/broker/queue"
 	"weida/broker/queue/engine"
 	"weida/broker/queue/quota"
@@ -35,9 +34,6 @@ func NewLedger(m *cluster.Manager, node func() *Node) *quota.Ledger {
 			return numbers
 		},
 		Ask: func(ctx context.Context, number uint64, since quota.Cursor) (quota.Report, error) {
-			if m.Version() < feature.BriefReports {
-				since = quota.Cursor{}
-			}
 			return reportSizes.on(ctx, node(), number, since)
 		},
 	})
