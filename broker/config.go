@@ -16,7 +16,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/endpoint"
 	"weida/broker/session"
-	"weida/broker/tests/testhook"
+	"weida/broker/testhook"
 	"weida/fsync"
 	"weida/internal/host/asynclog"
 	"weida/internal/host/memory"

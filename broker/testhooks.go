@@ -3,7 +3,7 @@ package broker
 import (
 	"weida/broker/internal/nodeparts"
 	"weida/broker/session"
-	"weida/broker/tests/testhook"
+	"weida/broker/testhook"
 )
 
 // The tests of a node are in other packages. They reach it through internal ones, so that this package exports nothing

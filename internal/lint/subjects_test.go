@@ -30,7 +30,7 @@ var subjects = []subject{
 	{"wal", compress},
 	{"raftstore", "go.etcd.io/raft/v3 google.golang.org/protobuf" + xxh3},
 	{"broker/internal/datadir", ""},
-	{"broker/tests/testhook", ""},
+	{"broker/testhook", ""},
 	{"broker/wire", quic + "/quicvarint" + compress + xxh3},
 	{"broker/endpoint", "golang.org/x/net/ipv4" + quic + unix},
 	{"broker/client", quic + xxh3},
@@ -120,10 +120,23 @@ func violation(dir, imported string) string {
 	switch {
 	case within(imported, refusedImports[closest]):
 		return "forbidden in this folder"
+	case isOwn && inTests(own) && !inTests(dir) && !within(dir, "fuzz bench"):
+		return "only tests and rigs may import from a folder tests"
 	case isOwn && rankOf(own) > rankOf(dir):
 		return "a later subject"
 	case isLibrary && !within(imported, subjects[rankOf(dir)].libraries):
 		return "not a dependency of this subject"
 	}
 	return ""
+}
+
+// inTests reports whether a folder is, or is below, one with the name tests.
+func inTests(dir string) bool { return strings.Contains("/"+dir+"/", "/tests/") }
+
+func TestRuleForFoldersOfTests(t *testing.T) {
+	for dir, allowed := range map[string]bool{"cmd/weida": false, "workload": false, "broker/tests/a": true, "fuzz": true} {
+		if why := violation(dir, module+"/broker/tests/b"); (why == "") != allowed {
+			t.Errorf("an import by %s gives %q", dir, why)
+		}
+	}
 }

@@ -13,7 +13,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/rabbit/definitions"
 	"weida/broker/rabbit/rabbitspec"
-	"weida/broker/tests/testhook"
+	"weida/broker/testhook"
 	"weida/fuzz/testbed/virtual"
 )
 

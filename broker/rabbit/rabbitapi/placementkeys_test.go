@@ -6,7 +6,7 @@ import (
 	"weida/broker"
 	"weida/broker/control"
 	"weida/broker/control/feature"
-	"weida/broker/tests/testhook"
+	"weida/broker/testhook"
 )
 
 const withPlacementKeys = `{"consumer-disconnected-timeout":5000,"max-length":5,"member-placement-tag":"az"}`

@@ -19,7 +19,7 @@ import (
 
 	"weida/broker"
 	"weida/broker/control"
-	"weida/broker/tests/testhook"
+	"weida/broker/testhook"
 	"weida/fuzz/testbed/inprocess"
 	"weida/fuzz/testbed/testca"
 	"weida/fuzz/testbed/virtual"

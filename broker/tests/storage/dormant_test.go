@@ -15,8 +15,8 @@ import (
 	"weida/broker/client"
 	"weida/broker/cluster/dormant"
 	"weida/broker/control"
+	"weida/broker/testhook"
 	"weida/broker/tests/internal/rig"
-	"weida/broker/tests/testhook"
 	"weida/fuzz/testbed/inprocess"
 	"weida/fuzz/testbed/virtual"
 )

@@ -10,8 +10,8 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/cluster/dormant"
+	"weida/broker/testhook"
 	"weida/broker/tests/internal/rig"
-	"weida/broker/tests/testhook"
 	"weida/fsync/faultfs"
 	"weida/fuzz/testbed/inprocess"
 	"weida/fuzz/testbed/virtual"

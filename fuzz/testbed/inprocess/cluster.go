@@ -17,7 +17,7 @@ import (
 	"weida/broker"
 	"weida/broker/control"
 	"weida/broker/endpoint"
-	"weida/broker/tests/testhook"
+	"weida/broker/testhook"
 	"weida/fsync"
 	"weida/fuzz/testbed/virtual"
 	"weida/raftstore"

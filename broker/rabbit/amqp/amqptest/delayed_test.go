@@ -9,7 +9,7 @@ import (
 
 	"weida/broker"
 	"weida/broker/client"
-	"weida/broker/tests/testhook"
+	"weida/broker/testhook"
 	"weida/broker/wire"
 	"weida/fuzz/testbed/inprocess"
 	"weida/fuzz/testbed/virtual"

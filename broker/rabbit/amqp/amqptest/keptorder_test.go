@@ -9,7 +9,7 @@ import (
 
 	"weida/broker"
 	"weida/broker/control"
-	"weida/broker/tests/testhook"
+	"weida/broker/testhook"
 	"weida/fuzz/testbed/virtual"
 )
 

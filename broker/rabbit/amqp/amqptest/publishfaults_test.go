@@ -9,7 +9,7 @@ import (
 	"weida/broker"
 	"weida/broker/control"
 	"weida/broker/rabbit/amqp"
-	"weida/broker/tests/testhook"
+	"weida/broker/testhook"
 	"weida/fuzz/testbed/inprocess"
 	"weida/fuzz/testbed/virtual"
 )

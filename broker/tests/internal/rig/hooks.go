@@ -7,10 +7,9 @@ import (
 	"weida/broker/control"
 	"weida/broker/endpoint/peer"
 	"weida/broker/internal/nodeparts"
-	"weida/broker/operations"
 	"weida/broker/queue/engine"
 	"weida/broker/session"
-	"weida/broker/tests/testhook"
+	"weida/broker/testhook"
 	"weida/fsync"
 )
 

@@ -12,7 +12,7 @@ import (
 	"weida/broker/client"
 	"weida/broker/cluster/dormant"
 	"weida/broker/control"
-	"weida/broker/tests/testhook"
+	"weida/broker/testhook"
 	"weida/fuzz/testbed/virtual"
 )
 
