@@ -73,7 +73,7 @@ func (k gated) Kept() bool {
 // would otherwise drop those messages. Their own credit follows them, so that no later message overtakes them.
 func (k *Consumer) restoreCreditLocked(a *consumerStream) {
 	first := slices.IndexFunc(k.settling, func(s pendingSettle) bool { return s.Verb == wire.Release })
-	if first < 0 || k.gate == nil || !k.gate.DropsReturned() || k.withdrawing || k.cancelling ||
+	if first < 0 || k.o.Gate == nil || !k.o.Gate.DropsReturned() || k.withdrawing || k.cancelling ||
 		slices.ContainsFunc(k.settling, func(s pendingSettle) bool { return s.Verb == wire.Withdraw }) {
 		return
 	}
@@ -90,7 +90,7 @@ func (k *Consumer) recoverUnseenLocked(a *consumerStream, unseen []wire.Delivery
 	n := uint64(len(unseen))
 	wanted := !k.withdrawing && k.handed+n <= max(k.allowed, k.keptUntil)
 	k.keptUntil = min(k.keptUntil, k.handed+n)
-	if k.window == 0 || k.gate == nil || !k.gate.DropsReturned() || !wanted {
+	if k.window == 0 || k.o.Gate == nil || !k.o.Gate.DropsReturned() || !wanted {
 		for _, d := range unseen {
 			k.withdrawOneLocked(d)
 		}

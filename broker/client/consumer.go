@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"weida/broker/endpoint/transport"
+	"weida/broker/internal/ownconsumer"
 	"weida/broker/wire"
-	"weida/internal/host/memory"
 )
 
 // ConsumerOptions configure a Consumer. The zero value is an ephemeral subscription.
@@ -43,6 +43,8 @@ type ConsumerOptions struct {
 	// Priority makes the queue prefer this consumer to those of a lower one, as long as it has credit. It may be negative.
 	// It also chooses the single active consumer.
 	Priority int32
+	// Gate is for a node's own consumers, and needs Manual. Applications leave it nil.
+	Gate ownconsumer.Gate[*Delivery]
 }
 
 const (
@@ -73,11 +75,10 @@ type Consumer struct {
 	cancel context.CancelFunc
 	ended  sync.WaitGroup
 
-	cautious bool                   // Patience was not set
-	token    uint64                 // with which it resumes its subscription; 0 if it does not reconnect
-	gate     memory.Gate[*Delivery] // counts ready; nil unless the consumer is a node's own
-	own      memory.Opening         // from gate
-	window   uint64                 // of each stream, at its start; 0 if the streams are not paced
+	cautious bool                // Patience was not set
+	token    uint64              // with which it resumes its subscription; 0 if it does not reconnect
+	own      ownconsumer.Opening // from o.Gate
+	window   uint64              // of each stream, at its start; 0 if the streams are not paced
 
 	mu      sync.Mutex
 	changed *sync.Cond // on mu
@@ -165,10 +166,9 @@ func (c *Client) openConsumer(ctx context.Context, queue string, o ConsumerOptio
 	o.defaults()
 	k := &Consumer{c: c, queue: queue, o: o, cautious: cautious, credit: uint64(o.Credit)}
 	k.held = make(map[settle]heldDelivery)
-	k.gate = memory.GateOf[*Delivery](ctx)
-	if k.gate != nil {
-		k.own = k.gate.Open(gated{k})
-		k.allowed, k.window = k.own.Credit, k.gate.Window()
+	if k.o.Gate != nil {
+		k.own = k.o.Gate.Open(gated{k})
+		k.allowed, k.window = k.own.Credit, k.o.Gate.Window()
 	}
 	if o.Priority != 0 && k.window == 0 {
 		k.window = wire.InstanceMax
@@ -431,7 +431,7 @@ func (k *Consumer) dropReadyLocked() {
 func (k *Consumer) drop(d *Delivery) {
 	k.fetchBeyondLocked(d)
 	d.discard()
-	if k.gate != nil {
-		k.gate.Drop(d)
+	if k.o.Gate != nil {
+		k.o.Gate.Drop(d)
 	}
 }

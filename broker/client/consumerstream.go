@@ -266,7 +266,7 @@ func (k *Consumer) deliver(a *consumerStream, f *wire.Deliver) error {
 		k.refuseLocked(a, d)
 		return nil
 	}
-	if k.gate != nil && !k.gate.Keep(d) {
+	if k.o.Gate != nil && !k.o.Gate.Keep(d) {
 		k.allowed = min(k.allowed, k.handed+uint64(len(k.ready)))
 		k.refuseFurtherLocked(a)
 		k.refuseLocked(a, d)

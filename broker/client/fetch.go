@@ -16,10 +16,10 @@ func (k *Consumer) fetchBeyondLocked(d *Delivery) {
 	w := &a.fetch
 	w.passed += d.size
 	d.size = 0
-	if w.size == 0 || k.gate == nil || a != k.stream || k.withdrawing || w.passed+w.size/2 < w.limit {
+	if w.size == 0 || k.o.Gate == nil || a != k.stream || k.withdrawing || w.passed+w.size/2 < w.limit {
 		return
 	}
-	w.size = max(k.gate.Window(), 1)
+	w.size = max(k.o.Gate.Window(), 1)
 	if limit := w.passed + w.size; limit > w.limit {
 		w.limit = limit
 		a.buf = wire.Append(a.buf, &wire.Fetch{Limit: limit})

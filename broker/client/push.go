@@ -10,7 +10,7 @@ type pusher struct {
 	resting bool // guarded by Consumer.mu; pushReady does not run, and has not called end
 }
 
-// gated implements memory.Consumer.
+// gated implements ownconsumer.Consumer.
 type gated struct{ *Consumer }
 
 func (k gated) Push(ctx context.Context, cancel func(), deliver func(*Delivery), end func(error)) (stop func()) {

@@ -30,6 +30,7 @@ var subjects = []subject{
 	{"wal", compress},
 	{"raftstore", "go.etcd.io/raft/v3 google.golang.org/protobuf" + xxh3},
 	{"broker/internal/datadir", ""},
+	{"broker/internal/ownconsumer", ""},
 	{"broker/testhook", ""},
 	{"broker/wire", quic + "/quicvarint" + compress + xxh3},
 	{"broker/endpoint", "golang.org/x/net/ipv4" + quic + unix},

@@ -7,10 +7,10 @@ import (
 	"time"
 
 	"weida/broker/client"
+	"weida/broker/internal/ownconsumer"
 	"weida/broker/rabbit/amqp/credit"
 	"weida/broker/wire"
 	"weida/broker/wire/amqp/frame"
-	"weida/internal/host/memory"
 )
 
 // This file bounds the memory of the deliveries that are fetched ahead. Credit counts messages, whose size is known
@@ -44,14 +44,14 @@ func costOf(d *client.Delivery) int64 {
 	return cost + deliveryOverhead
 }
 
-// prefetch is the memory.Gate of a subscription. Its consumer calls it with a lock held that comes after consuming.mu,
+// prefetch is the ownconsumer.Gate of a subscription. Its consumer calls it with a lock held that comes after consuming.mu,
 // so the fields that change are atomic.
 type prefetch struct {
 	ch          *consuming
 	s           *subscription
 	pulls       bool // the subscription serves basic.get
 	firstCredit uint64
-	consumer    memory.Consumer[*client.Delivery]
+	consumer    ownconsumer.Consumer[*client.Delivery]
 
 	urgent    atomic.Bool  // see dropsWithoutCredit
 	forSmall  atomic.Bool  // the credit assumes small messages, and none has arrived yet
@@ -60,7 +60,7 @@ type prefetch struct {
 	refused   atomic.Int64 // the cost of a delivery that Keep has refused, until pause or pull takes it; or 0
 }
 
-// Keep implements memory.Gate.
+// Keep implements ownconsumer.Gate.
 func (p *prefetch) Keep(d *client.Delivery) bool {
 	cost, held, reserved := costOf(d), p.ch.conn.outgoing, p.reserved.Swap(0)
 	if !p.DropsReturned() && p.isUrgent(d) {
@@ -83,10 +83,10 @@ func (p *prefetch) Keep(d *client.Delivery) bool {
 	return false
 }
 
-// Open implements memory.Gate. A client without acks expects no message twice, so its accepts must not wait long.
-func (p *prefetch) Open(k memory.Consumer[*client.Delivery]) memory.Opening {
+// Open implements ownconsumer.Gate. A client without acks expects no message twice, so its accepts must not wait long.
+func (p *prefetch) Open(k ownconsumer.Consumer[*client.Delivery]) ownconsumer.Opening {
 	p.consumer = k
-	return memory.Opening{
+	return ownconsumer.Opening{
 		Credit: p.firstCredit, Owner: p.owner(), HandsOver: p.s.handsOver,
 		DelaysLonger: !p.s.noAck && !p.pulls,
 	}
@@ -101,7 +101,7 @@ func (p *prefetch) owner() string {
 	return p.ch.consumerOwner(p.s.tag)
 }
 
-// Window implements memory.Gate. A delivery may cost twice its size.
+// Window implements ownconsumer.Gate. A delivery may cost twice its size.
 func (p *prefetch) Window() uint64 {
 	if p.pulls { // the leader does not pace basic.get
 		return 0
@@ -109,10 +109,10 @@ func (p *prefetch) Window() uint64 {
 	return uint64(max(p.ch.conn.windowBytes()/2, 1))
 }
 
-// Drop implements memory.Gate.
+// Drop implements ownconsumer.Gate.
 func (p *prefetch) Drop(d *client.Delivery) { p.ch.conn.outgoing.Release(costOf(d)) }
 
-// DropsReturned implements memory.Gate.
+// DropsReturned implements ownconsumer.Gate.
 func (p *prefetch) DropsReturned() bool { return p.urgent.Load() || p.sawUrgent.Load() }
 
 // isUrgent reports whether messages such as d may die unless a consumer has credit for them when they are published.

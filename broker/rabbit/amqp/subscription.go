@@ -14,7 +14,6 @@ import (
 	"weida/broker/rabbit/amqp/credit"
 	"weida/broker/wire"
 	"weida/broker/wire/amqp/frame"
-	"weida/internal/host/memory"
 	"weida/internal/host/wait"
 )
 
@@ -87,9 +86,10 @@ func (con *consuming) subscribe(s *subscription, o client.ConsumerOptions) error
 	defer cancel()
 	s.prefetch.pulls = o.Subscription == wire.PullSubscription
 	o.Manual, o.DelayAccepts, o.Patience = true, true, resumePatience
+	o.Gate = &s.prefetch
 	ctx = transport.WithOrigin(ctx, con.conn.remoteAddr())
 	var err error
-	s.consumer, err = con.conn.client.Consumer(memory.WithGate[*client.Delivery](ctx, &s.prefetch), s.queue, o)
+	s.consumer, err = con.conn.client.Consumer(ctx, s.queue, o)
 	if err != nil {
 		s.halt()
 		return con.conn.queueError(s.queue, err)

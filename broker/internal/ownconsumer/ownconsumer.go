@@ -1,4 +1,5 @@
-package memory
+// Package ownconsumer has what the Go client offers only to a consumer in a node's own process.
+package ownconsumer
 
 import "context"
 
@@ -39,17 +40,4 @@ type Consumer[D any] interface {
 	// Finish ends the credit for good. The assigned messages still arrive, and the consumer goes on counting as one. It
 	// reports false if the stream cannot do that.
 	Finish() bool
-}
-
-type gateKey struct{}
-
-// WithGate returns the context with which to open a consumer that has a gate. The consumer must have manual credit.
-func WithGate[D any](ctx context.Context, g Gate[D]) context.Context {
-	return context.WithValue(ctx, gateKey{}, g)
-}
-
-// GateOf returns the argument of WithGate, or nil.
-func GateOf[D any](ctx context.Context) Gate[D] {
-	g, _ := ctx.Value(gateKey{}).(Gate[D])
-	return g
 }
