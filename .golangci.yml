@@ -68,7 +68,7 @@ linters:
       - path: '(_test\.go$|^broker/(brokertest|tests)/|^cmd/|^bench/|^fuzz/|^workload/|^fsync/|^internal/)'
         linters: [forbidigo]
       # Code outside the core may use the system clock.
-      - path: '^broker/(client|connector|endpoint|api|access|session|cluster|admin|rabbit|operations|internal)/|^broker/queue/(quota|search)/|^broker/\w+\.go$'
+      - path: '^broker/(client|connector|endpoint|api|access|session|cluster|admin|rabbit|nodecall|internal)/|^broker/queue/(quota|search)/|^broker/\w+\.go$'
         text: 'the core must use an injected clock'
         linters: [forbidigo]
       # The host creates the ticker when it starts.

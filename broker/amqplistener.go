@@ -137,9 +137,9 @@ func (n *Node) serveAMQP(port net.Listener, keys *apiKeys) {
 		Node: n.c.Name, Version: n.c.Version.Version, ClusterID: n.clusterID, Log: n.c.Log.With("port", "amqp"),
 		Access: n.access, Dial: n.dialAs, Router: n.router,
 		AuditDenial: n.ports.handlers.AuditDenial, StopWait: a.StopWait, Memory: n.memory,
-		Exclusive: n.cluster.Exclusive, Owner: n.ops.OwnerState,
-		GlobalPrefetch: a.GlobalPrefetch, Handover: a.Handover, Limits: n.limits, Quotas: n.quotas,
-		TakeBack: n.ops.TakeBack, IsCutOff: n.ops.IsCutOff, DebtMax: n.c.test.DebtMax,
+		Exclusive: n.cluster.Exclusive, Owner: n.listeners.OwnerState,
+		GlobalPrefetch: a.GlobalPrefetch, Handover: a.Handover, Limits: n.limits, Quotas: n.cluster.Quotas,
+		TakeBack: n.ops.TakeBack, IsCutOff: n.routers.IsCutOff, DebtMax: n.c.test.DebtMax,
 		Login: func(ctx context.Context, from, name, token string) (access.Caller, error) {
 			return n.ports.handlers.Login(ctx, keys, from, name, token)
 		},
@@ -163,9 +163,9 @@ func (n *Node) declareOptions(admin http.Handler) declare.Options {
 		Await: func(ctx context.Context, met func(*control.State) bool) bool {
 			return n.cluster.Registry.Await(ctx, met) == nil
 		},
-		Count: n.ops.CountQueue, Log: n.c.Log.With("port", "amqp"), TemporaryQueues: a.TemporaryQueues,
+		Count: n.listeners.CountQueue, Log: n.c.Log.With("port", "amqp"), TemporaryQueues: a.TemporaryQueues,
 		TemporaryQueuesPerSecond: a.TemporaryQueuesPerSecond, DeliveryCount: a.DeliveryCount, Priorities: a.Priorities,
-		AutoDelete: a.AutoDelete, DeleteAbandoned: n.ops.DeleteAbandoned, EndIf: n.ops.EndQueueIf,
+		AutoDelete: a.AutoDelete, DeleteAbandoned: n.listeners.DeleteAbandoned, EndIf: n.listeners.EndQueueIf,
 	}
 }
 
@@ -175,7 +175,7 @@ func (n *Node) amqpOwnerGone(ctx context.Context, text string) bool {
 	if !valid {
 		return false
 	}
-	state := n.ops.OwnerState(ctx, owner)
+	state := n.listeners.OwnerState(ctx, owner)
 	return state == amqp.OwnerGone || state == amqp.OwnerAbsent
 }
 

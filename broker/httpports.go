@@ -31,14 +31,14 @@ type httpPorts struct {
 }
 
 // listen opens the configured ports. After an error the caller must still call close.
-func (p *httpPorts) listen(c *Config, node admin.Node, keys access.Keys, messages *gateway.Gateway, https *httpsPort,
-	rabbit rabbitapi.Options,
+func (p *httpPorts) listen(c *Config, node *admin.Operations, keys access.Keys, messages *gateway.Gateway,
+	https *httpsPort, rabbit rabbitapi.Options,
 ) (err error) {
 	p.messages = messages
 	o := admin.Options{
 		Version: c.Version, Node: c.Name, Profile: c.Profile, Log: c.Log,
 		Messages: messages, LoopbackMessages: c.AdminMessages, StallTime: c.test.HTTPStall,
-		OutdatedArguments: definitions.Outdated,
+		OutdatedArguments: definitions.Outdated, Operations: node,
 	}
 	authority, err := c.Identity.Authority()
 	if err != nil {

@@ -12,46 +12,51 @@ import (
 	"weida/broker/access"
 	"weida/broker/access/clientlimit"
 	"weida/broker/access/sso"
+	"weida/broker/admin"
 	"weida/broker/admin/kafkaquorum"
+	"weida/broker/admin/latency"
 	"weida/broker/api/status"
 	"weida/broker/cluster"
+	"weida/broker/cluster/dormant/closer"
 	"weida/broker/connector/driver"
 	"weida/broker/control"
 	"weida/broker/control/placement"
 	"weida/broker/endpoint"
 	"weida/broker/internal/datadir"
-	"weida/broker/operations"
-	"weida/broker/operations/latency"
 	"weida/broker/queue"
-	"weida/broker/queue/quota"
+	"weida/broker/queue/engine"
 	"weida/broker/rabbit/amqp"
+	"weida/broker/rabbit/listeners"
 	"weida/broker/session"
 	"weida/broker/session/exchange"
 	"weida/internal/host/memory"
 	"weida/internal/host/wait"
+	"weida/raftstore"
 )
 
 // Node is a running broker node.
 type Node struct {
-	c        Config
-	log      nodeLog
-	storage  storage
-	memory   memory.Budget
-	cluster  *cluster.Manager
-	access   *access.Table
-	issuers  *sso.Issuers
-	limits   *clientlimit.Table
-	quotas   *quota.Ledger
-	clients  *session.Server
-	router   *exchange.Router
-	stopping atomic.Bool
-	ops      *operations.Node
-	latency  latency.Recorder
-	listener *endpoint.Listener
-	ports    httpPorts
-	https    httpsPort
-	kafka    *kafkaquorum.Server
-	amqp     *amqp.Server
+	c         Config
+	log       nodeLog
+	storage   storage
+	memory    memory.Budget
+	cluster   *cluster.Manager
+	access    *access.Table
+	issuers   *sso.Issuers
+	limits    *clientlimit.Table
+	clients   *session.Server
+	router    *exchange.Router
+	stopping  atomic.Bool
+	routers   *exchange.Peers
+	closer    *closer.Closer
+	listeners *listeners.Peers
+	ops       *admin.Operations
+	latency   latency.Recorder
+	listener  *endpoint.Listener
+	ports     httpPorts
+	https     httpsPort
+	kafka     *kafkaquorum.Server
+	amqp      *amqp.Server
 }
 
 // Open opens the data directory, listens, and returns when the queues are open. The node already serves while it opens
@@ -107,18 +112,17 @@ func (n *Node) open() (err error) {
 		Volatile: c.refusedAsVolatile, Hold: c.holds(), FirstEntries: c.test.FirstEntries, NoTunnels: c.test.NoTunnels,
 		DormantFrom: c.test.DormantFrom, Memory: n.memory,
 		OpenMax: c.test.OpenMax, TrustFrom: c.test.TrustFrom, CloseIdleAfter: c.CloseIdleAfter,
-		Opened:       func(uid uint64) { n.ops.ReplicaOpened(uid) },
-		DrainClients: func(node uint64) bool { return n.ops.DrainClientsOf(node) },
+		Opened:       func(uid uint64) { n.closer.ReplicaOpened(uid) },
+		DrainClients: func(node uint64) bool { return n.listeners.DrainClientsOf(node) },
 		Usage:        func() *placement.Usage { return n.ops.Usage() },
 		Producers: func(ctx context.Context, uid uint64) (map[string]driver.Progress, error) {
 			return n.ops.ProducerIDs(ctx, uid)
 		},
-		ServeAdmin: func(ctx context.Context, request []byte) ([]byte, error) { return n.ops.Serve(ctx, request) },
 		Held: func(ctx context.Context, k *control.Queue, overdue time.Duration) time.Duration {
-			return n.ops.Held(ctx, k, overdue)
+			return n.listeners.Held(ctx, k, overdue)
 		},
 		RequesterIsFull: func(ctx context.Context, requester control.Exclusive) bool {
-			return n.ops.OwnerState(ctx, requester) == amqp.OwnerFull
+			return n.listeners.OwnerState(ctx, requester) == amqp.OwnerFull
 		},
 		SkipCopy:    func(uid uint64) bool { return n.router.Skip(uid) },
 		AwaitRoutes: func(exchange string) { n.router.AwaitRoutes(exchange, time.Now()) },
@@ -147,10 +151,11 @@ func (n *Node) open() (err error) {
 	}
 	follower := access.NewFollower(n.access, n.cluster.Registry, n.cluster.CatchUp)
 	n.storage.startHost(c, n.cluster)
-	n.router = n.newRouter(dir)
-	n.quotas = operations.NewLedger(n.cluster, func() *operations.Node { return n.ops })
+	n.router, n.routers = n.newRouter(dir)
 	n.clients = session.NewServer(n.sessionOptions())
-	n.ops = operations.New(n.operationsConfig())
+	n.closer = closer.New(n.closerOptions())
+	n.ops = admin.NewOperations(n.adminParts())
+	n.listeners = listeners.New(n.cluster, n.routers, n.ops.Ports.AMQP.Load)
 	if err := n.cluster.Open(c.Wait, n.storage.host); err != nil {
 		return err
 	}
@@ -174,6 +179,7 @@ func (n *Node) open() (err error) {
 	n.cluster.Go(n.issuers.Run)
 	n.cluster.Go(func(ctx context.Context) { n.limits.Follow(ctx, n.access.Changed) })
 	n.ops.Start()
+	n.cluster.Go(func(ctx context.Context) { n.cluster.ReportTooLarge(ctx, n.router) })
 	n.router.Resume()
 	if n.https.source != nil {
 		n.cluster.Go(func(ctx context.Context) { n.https.follow(ctx, c.Log, n.ops.Address) })
@@ -184,7 +190,7 @@ func (n *Node) open() (err error) {
 	n.serveAMQP(amqpPort, keys)
 	n.cluster.Go(n.leaveBeforeRemoval)
 	n.cluster.Go(func(ctx context.Context) { n.reconcilePolicies(ctx, keys) })
-	if n.cluster.Unopened() == 0 || wait.Closed(n.cluster.Ready()) {
+	if n.cluster.Closed.Unopened() == 0 || wait.Closed(n.cluster.Ready()) {
 		n.openQueues(context.Background())
 		return nil
 	}
@@ -198,20 +204,28 @@ func (n *Node) open() (err error) {
 
 // openQueues opens the replicas that the node has at its start.
 func (n *Node) openQueues(ctx context.Context) {
-	if n.cluster.Unopened() > 0 { // a queue counts the time for which the node was down
-		n.ops.AwaitClocks(ctx)
+	if n.cluster.Closed.Unopened() > 0 { // a queue counts the time for which the node was down
+		n.cluster.AwaitClocks(ctx)
 	}
 	n.cluster.OpenQueues()
-	n.cluster.Go(n.ops.RecordSummaries)
-	n.cluster.Go(n.ops.CompareSummaries)
+	n.cluster.Go(n.closer.RecordSummaries)
+	n.cluster.Go(n.closer.CompareSummaries)
 }
 
-func (n *Node) operationsConfig() operations.Config {
+func (n *Node) closerOptions() closer.Options {
+	return closer.Options{
+		Cluster: n.cluster, Host: n.storage.host, Store: n.storage.store, Log: n.c.Log,
+		Group: func(q *engine.Queue) status.Group { return n.ops.GroupOf(q) },
+		Live:  func(q *engine.Queue, s *raftstore.Status) status.Live { return n.ops.LiveOf(q, s) },
+	}
+}
+
+func (n *Node) adminParts() admin.Parts {
 	c := &n.c
-	return operations.Config{
+	return admin.Parts{
 		Name: c.Name, Fingerprint: n.Fingerprint().String(), Log: c.Log, Trust: c.Trust, MessageMax: c.MessageMax,
 		Drivers: c.Drivers, MaxVersion: c.test.VersionLimit, Build: c.Version, Memory: n.memory, Redo: c.Redo,
-		Start: operations.StartOf(n.storage.store, c.Dir),
+		Start: admin.StartOf(n.storage.store, c.Dir),
 		Consensus: status.ConsensusSettings{
 			Election: c.Consensus.Election.Seconds(), Heartbeat: c.Consensus.Heartbeat.Seconds(), Streams: c.Consensus.Streams,
 		},
@@ -219,7 +233,7 @@ func (n *Node) operationsConfig() operations.Config {
 		Clients: n.clients, Access: n.access, Latency: &n.latency, LogDropped: n.log.handler.Dropped,
 		IssuerKeys: n.issuers.Keys, IssuerCounters: n.issuers.Counters,
 		JoinSettings: n.JoinSettings, HTTPS: n.https.describe, Certificate: n.https.certificate, Limits: n.limits,
-		Quotas: n.quotas, HoldVersion: c.HoldVersion,
+		Closer: n.closer, Routers: n.routers, HoldVersion: c.HoldVersion,
 	}
 }
 
@@ -228,7 +242,7 @@ func (n *Node) sessionOptions() session.Options {
 		Log: n.c.Log, Identity: n.c.Identity, MessageMax: n.c.MessageMax, Queues: n.cluster, Router: n.c.router,
 		ClusterVersion: n.cluster.Version, Access: n.access, Shared: n.cluster.SharedIdentity(),
 		Exchanges: n.router, Memory: n.memory, OwnerGone: n.amqpOwnerGone,
-		OwnerRestarted: n.amqpOwnerRestarted, Limits: n.limits, Quotas: n.quotas,
+		OwnerRestarted: n.amqpOwnerRestarted, Limits: n.limits, Quotas: n.cluster.Quotas,
 		Ready: n.cluster.Ready(), AwaitReady: n.cluster.Registry.AwaitAllowed,
 		DiskBusy: func() bool { return n.storage.host.DiskBusy() && !n.stopping.Load() },
 	}
@@ -278,7 +292,7 @@ func (n *Node) Close() error {
 	n.limits.LiftRates()
 	n.handOver()
 	err := n.amqp.Close()
-	n.ops.AwaitStoppingNodes(began, n.storage.host.Stopping)
+	n.listeners.AwaitStoppingNodes(began, n.storage.host.Stopping)
 	for _, q := range n.cluster.Queues.All() {
 		q.StopTime()
 	}
@@ -341,7 +355,7 @@ func (n *Node) commitHeldAccepts() {
 func (n *Node) release() (err error) {
 	if n.cluster != nil {
 		n.cluster.Stop()
-		n.cluster.StopOpening()
+		n.cluster.Closed.Stop()
 		err = n.storage.host.Stop() // while the links are up, so that leaders can hand over
 		n.cluster.Close()
 	}

@@ -6,7 +6,6 @@ import (
 
 	"weida/broker/access"
 	"weida/broker/client"
-	"weida/broker/control"
 	"weida/broker/endpoint"
 	"weida/broker/endpoint/memconn"
 	"weida/broker/endpoint/transport"
@@ -61,25 +60,17 @@ func (n *Node) newGateway() *gateway.Gateway {
 }
 
 // newRouter returns the router of the messages to exchanges.
-func (n *Node) newRouter(dir datadir.Dir) *exchange.Router {
-	return exchange.NewRouter(exchange.Options{
-		Read: n.cluster.Registry.ReadNewest, Node: n.c.Identity.Fingerprint(), Down: n.isDown,
-		CatchUp:           func(ctx context.Context) bool { return n.ops.CatchUpOrBorrow(ctx) },
-		CutOff:            func() bool { return n.ops.MayMissBindings() },
-		Now:               n.earliestTime,
-		Dir:               dir,
-		AwaitQueue:        n.cluster.Registry.AwaitQueue,
-		OwnUIDs:           n.cluster.Registry.OwnUIDs,
-		Dial:              func(ctx context.Context) (*client.Client, error) { return n.dialAs(ctx, access.ExchangeKey) },
-		ReportMissed:      func(ctx context.Context, uid uint64) bool { return n.ops.ReportMissedCopy(ctx, uid) },
-		Note:              func(ctx context.Context, c control.CopyNote) bool { return n.ops.NoteCopies(ctx, c) },
-		Fingerprint:       n.c.Identity.Fingerprint().String(),
-		KeptMax:           min(exchange.KeptMax, int(n.memory.Part(memory.KeptCopiesDivisor))),
-		OthersAreMajority: func() bool { return len(n.ops.Nodes()) > 2 },
-		OtherKeepers:      func(uid uint64) []uint64 { return n.ops.OtherKeepers(uid) },
-		OldestKept: func(ctx context.Context, node, uid uint64) (time.Time, error) {
-			return n.ops.OldestKept(ctx, node, uid)
-		},
+func (n *Node) newRouter(dir datadir.Dir) (*exchange.Router, *exchange.Peers) {
+	m := n.cluster
+	return exchange.NewWithPeers(exchange.Options{
+		Node: n.Fingerprint(), Fingerprint: n.Fingerprint().String(), Down: n.isDown, Now: n.earliestTime, Dir: dir,
+		AwaitQueue: m.Registry.AwaitQueue, OwnUIDs: m.Registry.OwnUIDs,
+		Dial:         func(ctx context.Context) (*client.Client, error) { return n.dialAs(ctx, access.ExchangeKey) },
+		ReportMissed: func(ctx context.Context, uid uint64) bool { return n.listeners.ReportMissedCopy(ctx, uid) },
+		KeptMax:      min(exchange.KeptMax, int(n.memory.Part(memory.KeptCopiesDivisor))),
+	}, exchange.PeersOptions{
+		Members: m.Members, Registry: m.Registry, Incarnation: m.Exclusive(0).Incarnation, CatchUp: m.CatchUp,
+		ReachesControlLeader: m.ReachesControlLeader, Clock: m.Clocks.Own, ReadClock: m.ReadClock,
 	})
 }
 

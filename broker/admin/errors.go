@@ -10,7 +10,6 @@ import (
 	"weida/broker/admin/httpapi"
 	"weida/broker/control"
 	"weida/broker/wire"
-	"weida/raftstore"
 )
 
 // reasons maps each refusal of the registry to an HTTP status and an error code.
@@ -76,23 +75,6 @@ func notAnswered(err error) *httpapi.Refusal {
 		text = info.Meaning + " " + strings.TrimSuffix(e.Detail, ".") + ". " + info.Remedy
 	}
 	return httpapi.Refuse(status, code, "%s [E%d]", text, uint64(e.Code))
-}
-
-// CodeOf returns the code for an error of Node.Transfer, so that it can be sent to another node.
-func CodeOf(err error) wire.Code {
-	switch e, coded := errors.AsType[*wire.Error](err); {
-	case errors.Is(err, raftstore.ErrChangePending):
-		return wire.ChangePending
-	case errors.Is(err, raftstore.ErrNoGroup):
-		return wire.NoGroup
-	case errors.As(err, new(*raftstore.NotLeaderError)):
-		return wire.NotLeader
-	case errors.As(err, new(*raftstore.ChangeError)):
-		return wire.Unsafe
-	case coded:
-		return e.Code
-	}
-	return wire.NotCommitted
 }
 
 // refusedByRule converts the *wire.Error with which a rule of package status refuses a request.

@@ -19,6 +19,8 @@ import (
 type Options struct {
 	// Version is what GET /version answers. Default: empty.
 	Version status.Version
+	// Operations does the work of the routes that goes beyond Node. Default: that of a node without queues and members.
+	Operations *Operations
 	// Node is the node's name, for people. Default: empty.
 	Node string
 	// Profile serves net/http/pprof under /debug/pprof. Default: no.
@@ -47,6 +49,9 @@ func (o Options) withDefaults() Options {
 	o.MutationTime = cmp.Or(o.MutationTime, 30*time.Second)
 	o.StallTime = cmp.Or(o.StallTime, httpmsg.DefaultStallTime)
 	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
+	if o.Operations == nil {
+		o.Operations = emptyOperations(o.Log)
+	}
 	return o
 }
 
@@ -60,12 +65,12 @@ type handler struct {
 	audit   *auditLog
 
 	observer observer
+	queue    *queueRoutes
 	quorum   quorumRoutes // Ports.Survey uses it too
 	overview overviewRoutes
 }
 
-// NewHandler returns the handler of a node's admin port. It reads and changes state through n alone, and may serve any
-// number of requests at a time.
+// NewHandler returns the handler of a node's admin port. It may serve any number of requests at a time.
 func NewHandler(n Node, o Options) http.Handler { return newHandler(n, o) }
 
 func newHandler(n Node, o Options) *handler {
@@ -73,14 +78,16 @@ func newHandler(n Node, o Options) *handler {
 	h := &handler{profile: o.Profile, origin: originCheck{log: o.Log, now: time.Now}, audit: newAuditLog(o.Log)}
 	observer := &h.observer
 	observer.node = n
+	observer.ops = o.Operations
 	changes := &changeLimits{slots: make(chan struct{}, o.MutationsMax), timeout: o.MutationTime}
 	turnedAway := func() uint64 { return h.origin.count() + h.audit.denied.Load() }
 
 	resources := &resourceRoutes{observer: observer, changes: changes, clients: &h.clients, outdated: o.OutdatedArguments}
-	queue := &queueRoutes{observer, changes}
+	queue := &queueRoutes{observer: observer, changes: changes, users: o.Operations, redriver: o.Operations}
+	h.queue = queue
 	messages := &httpmsg.Server{
 		Gateway: o.Messages, OnLoopback: o.LoopbackMessages, StallTime: o.StallTime, Admitted: countAsMessageConn,
-		Node: observer.node, QueueUID: observer.queueUID,
+		Node: o.Operations, QueueUID: observer.queueUID,
 	}
 	h.quorum = quorumRoutes{observer: observer, changes: changes, log: o.Log}
 	h.overview = overviewRoutes{observer: observer, sampler: status.Sampler{Now: time.Now}}

@@ -26,7 +26,7 @@ func newMetrics(o *observer, changes *changeLimits, turnedAway func() uint64, op
 	sums, each := prometheus.NewRegistry(), prometheus.NewRegistry()
 	sums.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
 		newScrape(sumFamilies, sumsOf(o, changes, turnedAway, options)))
-	each.MustRegister(newScrape(queueFamilies, eachOf(o.node)))
+	each.MustRegister(newScrape(queueFamilies, eachOf(o.node, o.ops)))
 	// A metric that fails must not hide the others.
 	how := promhttp.HandlerOpts{
 		ErrorHandling: promhttp.ContinueOnError, ErrorLog: scrapeLog{options.Log}, MaxRequestsInFlight: scrapesMax,

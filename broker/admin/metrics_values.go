@@ -18,7 +18,7 @@ func sumsOf(o *observer, changes *changeLimits, turnedAway func() uint64, option
 		e.count("weida_health_problems", uint64(len(health.Ready)), "ready")
 		e.count("weida_health_problems", uint64(len(health.Queues)), "queue")
 		emitCounters(e, o.node.Counters())
-		emitClientUses(e, o.node.OwnClientUses())
+		emitClientUses(e, o.ops.c.Limits.Uses())
 
 		e.count("weida_registry_version", reg.Version)
 		e.put("weida_replicas_lost", float64(status.LostReplicas(&reg)))
@@ -226,7 +226,7 @@ func emitConnectors(e emit, list []status.ConnectorActivity) {
 }
 
 // eachOf emits the metrics of each queue.
-func eachOf(n Node) func(emit) {
+func eachOf(n Node, ops *Operations) func(emit) {
 	return func(e emit) {
 		reg := n.Registry()
 		for i := range reg.Queues {
@@ -239,7 +239,7 @@ func eachOf(n Node) func(emit) {
 			if l, ok := n.Live(q.Metadata.UID); ok {
 				emitQueue(e, q, l)
 				if l.History != nil {
-					emitHistory(e, q, l.History, n.LocalReaders(q.Metadata.UID))
+					emitHistory(e, q, l.History, ops.localReaders(q.Metadata.UID))
 				}
 			}
 		}

@@ -22,6 +22,7 @@ const factsTimePerQueue = 500 * time.Microsecond
 // requests.
 type observer struct {
 	node   Node
+	ops    *Operations
 	stalls status.Stalls
 }
 

@@ -20,9 +20,16 @@ import (
 )
 
 // Ports holds the handlers of a node's HTTP ports. They share their limits, counters and audit log.
+//
+// The loopback port serves only requests whose Host is the loopback interface, and treats them as an admin's. The API
+// port identifies the caller by the key of its TLS connection, and checks the route's permission on each request. The
+// https port has the same handler behind WithPage, and its callers send tokens. The monitor port serves only metrics
+// and probes. A change must carry the header X-Weida, which a web page from another site cannot send.
+//
+// The handlers are safe for concurrent use. The caller listens, serves and shuts down.
 type Ports struct{ h *handler }
 
-// NewPorts returns the handlers of a node. They read and change state through n alone.
+// NewPorts returns the handlers of a node.
 func NewPorts(n Node, o Options) Ports { return Ports{newHandler(n, o)} }
 
 // Loopback returns the handler of the keyless admin port. Every caller is an admin, so it must listen on the loopback

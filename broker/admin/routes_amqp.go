@@ -2,6 +2,7 @@ package admin
 
 import (
 	"cmp"
+	"context"
 	"encoding/hex"
 	"slices"
 	"strconv"
@@ -9,6 +10,8 @@ import (
 
 	"weida/broker/admin/httpapi"
 	"weida/broker/api/status"
+	"weida/broker/control"
+	"weida/broker/nodecall"
 )
 
 // amqpRoutes lists the users of all nodes' AMQP listeners.
@@ -35,18 +38,18 @@ func (s amqpRoutes) routes() []httpapi.Route {
 }
 
 func (s amqpRoutes) connections(c *httpapi.Call) (status.AMQPConnectionList, error) {
-	return amqpPage(c, s.node, status.AMQPQuery{},
+	return amqpPage(c, s.ops, status.AMQPQuery{},
 		func(a status.AMQPAnswer) []status.AMQPConnection { return a.Connections })
 }
 
 func (s amqpRoutes) consumers(c *httpapi.Call) (status.AMQPConsumerList, error) {
-	return amqpPage(c, s.node, status.AMQPQuery{Consumers: true, Queue: c.Query["queue"]},
+	return amqpPage(c, s.ops, status.AMQPQuery{Consumers: true, Queue: c.Query["queue"]},
 		func(a status.AMQPAnswer) []status.AMQPConsumer { return a.Consumers })
 }
 
 // amqpPage completes a query from the request, asks all nodes, and merges their items into one page.
 func amqpPage[T interface{ Cursor() string }](
-	c *httpapi.Call, node Node, q status.AMQPQuery, itemsOf func(status.AMQPAnswer) []T,
+	c *httpapi.Call, ops *Operations, q status.AMQPQuery, itemsOf func(status.AMQPAnswer) []T,
 ) (list status.AMQPList[T], err error) {
 	if q.After, err = hex.DecodeString(c.Query["after"]); err != nil {
 		return list, httpapi.Bad("after is the next of the previous page, not %q", status.Clip(c.Query["after"]))
@@ -67,7 +70,7 @@ func amqpPage[T interface{ Cursor() string }](
 	q.Client, q.Limit = c.Query["client"], limit+1 // one more shows that there is another page
 	q.SeesAll, q.Caller, q.AdminOf = who.SeesStatus(), who.Name, who.Permissions.Admin
 	list.Items, list.Nodes = []T{}, []status.AMQPNode{}
-	answers := node.AMQP(c.Context(), q)
+	answers := ops.askAMQP(c.Context(), q)
 	slices.SortFunc(answers, func(a, b status.AMQPAnswer) int { return cmp.Compare(a.Node, b.Node) })
 	for _, a := range answers {
 		list.Items, list.Nodes = append(list.Items, itemsOf(a)...), append(list.Nodes, a.AMQPNode)
@@ -93,4 +96,25 @@ func connectionCursors(c *httpapi.Call) (before, within string, _ error) {
 	}
 	previous := status.AMQPConnection{Node: ref[:slash], ID: id - 1}
 	return previous.Cursor() + "\xff", status.AMQPConnection{Node: ref[:slash], ID: id}.Cursor(), nil
+}
+
+var describeAMQP = nodecall.Declare(&calls, "amqp",
+	func(o *Operations, _ context.Context, q status.AMQPQuery) (status.AMQPAnswer, error) {
+		return o.Ports.AMQP.Load().Describe(q), nil
+	})
+
+// askAMQP asks every member for its AMQP connections or consumers.
+func (o *Operations) askAMQP(ctx context.Context, q status.AMQPQuery) []status.AMQPAnswer {
+	ctx, cancel := context.WithTimeout(ctx, nodecall.ReadTimeout)
+	defer cancel()
+	return nodecall.AskAll(o.Nodes(), func(member *control.Node) status.AMQPAnswer {
+		q := q
+		q.Node = member.Metadata.Name
+		a, err := describeAMQP.On(ctx, o.members, member.Number(), q)
+		if err != nil {
+			a.Why = err.Error()
+		}
+		a.Node = q.Node
+		return a
+	})
 }

@@ -2,11 +2,13 @@ package admin
 
 import (
 	"cmp"
+	"context"
 	"slices"
 
 	"weida/broker/admin/httpapi"
 	"weida/broker/api/status"
 	"weida/broker/control"
+	"weida/broker/nodecall"
 )
 
 // clientLimitRoutes shows what the clients with limits use.
@@ -37,7 +39,7 @@ func (s clientLimitRoutes) uses(c *httpapi.Call) (status.ClientUseList, error) {
 	if len(unused) == 0 {
 		return list, nil
 	}
-	answers := s.node.ClientUses(c.Context(), only)
+	answers := s.ops.clientUses(c.Context(), only)
 	list.Items, list.Silent = append(list.Items, answers.Items...), append(list.Silent, answers.Silent...)
 	for _, use := range list.Items {
 		delete(unused, use.Client)
@@ -81,4 +83,31 @@ func emitClientUses(e emit, uses []status.ClientUse) {
 		e.count("weida_client_published_bytes_total", u.Bytes, u.Client)
 		e.put("weida_client_slowed_seconds_total", u.SlowedSeconds, u.Client)
 	}
+}
+
+// readClientUses takes the name of a client, or "" for all.
+var readClientUses = nodecall.Declare(&calls, "clientUses",
+	func(o *Operations, _ context.Context, client string) ([]status.ClientUse, error) {
+		isOther := func(u status.ClientUse) bool { return client != "" && u.Client != client }
+		return slices.DeleteFunc(o.c.Limits.Uses(), isOther), nil
+	})
+
+// clientUses asks every member what a client with limits uses of it. The name "" asks for all such clients.
+func (o *Operations) clientUses(ctx context.Context, client string) (list status.ClientUseList) {
+	ctx, cancel := context.WithTimeout(ctx, nodecall.ReadTimeout)
+	defer cancel()
+	answers := nodecall.AskAll(o.Nodes(), func(member *control.Node) status.ClientUseList {
+		uses, err := readClientUses.On(ctx, o.members, member.Number(), client)
+		if err != nil {
+			return status.ClientUseList{Silent: []string{member.Metadata.Name}}
+		}
+		for i := range uses {
+			uses[i].Node = member.Metadata.Name
+		}
+		return status.ClientUseList{Items: uses}
+	})
+	for _, a := range answers {
+		list.Items, list.Silent = append(list.Items, a.Items...), append(list.Silent, a.Silent...)
+	}
+	return list
 }

@@ -24,6 +24,6 @@ func (s *resourceRoutes) emptyQueues(c *httpapi.Call) (a status.EmptyQueues, _ e
 	if n := len(r.Items); n > status.EmptyQueuesMax {
 		return a, httpapi.WrongField("items", "a request has at most %d queues, not %d", status.EmptyQueuesMax, n)
 	}
-	a.Items = append([]status.EmptyQueue{}, s.node.EmptyQueues(c.Context(), r.Items)...)
+	a.Items = append([]status.EmptyQueue{}, s.ops.c.Closer.EmptyQueues(c.Context(), r.Items)...)
 	return a, nil
 }

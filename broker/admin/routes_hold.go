@@ -9,6 +9,10 @@ import (
 
 	"weida/broker/admin/httpapi"
 	"weida/broker/api/status"
+	"weida/broker/cluster"
+	"weida/broker/queue"
+	"weida/broker/wire"
+	"weida/broker/wire/retry"
 )
 
 // holdMax is the longest hold on a queue's dead letters.
@@ -36,7 +40,29 @@ func (s *queueRoutes) hold(c *httpapi.Call) (h status.Hold, err error) {
 	c.Note("id", strconv.FormatUint(id, 10))
 	c.Note("for", d.String())
 	return changeQueue(s, c, func(ctx context.Context, uid uint64) (status.Hold, error) {
-		moved, err := s.node.HoldMoves(ctx, uid, id, d)
+		moved, err := holdMoves.onLeader(ctx, s.ops, uid, holdRequest{ID: id, For: d})
 		return status.Hold{UID: uid, Moved: moved}, err
 	})
+}
+
+// holdRequest asks a queue's leader to set the end of a hold on the queue's moves. It is safe to repeat.
+type holdRequest struct {
+	ID  uint64        `json:"id"`
+	For time.Duration `json:"for"` // 0 ends the hold
+}
+
+var holdMoves = declareOnLeader(leaderCall[holdRequest, uint64]{
+	name: "hold", serve: ledQueue.holdMoves,
+})
+
+// holdMoves returns how many messages have left the queue by a move.
+func (l ledQueue) holdMoves(ctx context.Context, r holdRequest) (moved uint64, _ *wire.Error) {
+	e, err := l.Ask(ctx, queue.Command{Kind: queue.HoldMoves, Token: r.ID, Delay: uint64(r.For.Milliseconds())})
+	switch {
+	case err == nil:
+		return e.Count, nil
+	case retry.Is(err, retry.LeaderMoved):
+		return 0, cluster.NotLeading()
+	}
+	return 0, &wire.Error{Code: wire.MutationIndeterminate, Detail: cluster.CauseOf(err)}
 }

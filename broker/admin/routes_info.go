@@ -171,13 +171,13 @@ func healthText(problems []status.Problem, verbose bool) []byte {
 }
 
 func (s *infoRoutes) https(c *httpapi.Call) (status.HTTPSList, error) {
-	return status.HTTPSList{Nodes: s.node.HTTPS(c.Context(), s.node.Nodes(), true)}, nil
+	return status.HTTPSList{Nodes: s.ops.askHTTPS(c.Context(), s.node.Nodes(), true)}, nil
 }
 
 func (s *infoRoutes) authorities(w http.ResponseWriter, c *httpapi.Call) error {
 	text := s.options.Authority
 	if httpapi.OnHTTPS(c.Request) {
-		text += strings.Join(status.Authorities(s.node.HTTPS(c.Context(), s.node.Nodes(), false)), "")
+		text += strings.Join(status.Authorities(s.ops.askHTTPS(c.Context(), s.node.Nodes(), false)), "")
 	}
 	httpapi.Write(w, http.StatusOK, pemKind, []byte(text))
 	return nil
@@ -188,7 +188,7 @@ func (s *infoRoutes) members(c *httpapi.Call) (status.MemberList, error) {
 	list := status.MemberList{
 		ResourceVersion: reg.Version, Members: []status.MemberAddress{}, ClusterAdmin: c.Caller.Who.IsAdmin(),
 	}
-	https := s.node.HTTPS(c.Context(), reg.Nodes, false)
+	https := s.ops.askHTTPS(c.Context(), reg.Nodes, false)
 	for i := range reg.Nodes {
 		n := &reg.Nodes[i]
 		m := status.MemberAddress{Name: n.Metadata.Name, Fingerprint: n.Spec.Fingerprint, HTTPS: https[i].URL}

@@ -8,6 +8,9 @@ import (
 
 	"weida/broker/admin/httpapi"
 	"weida/broker/api/status"
+	"weida/broker/cluster"
+	"weida/broker/queue"
+	"weida/broker/wire"
 )
 
 func (s *queueRoutes) lossRoutes() []httpapi.Route {
@@ -29,9 +32,7 @@ func (s *queueRoutes) acknowledgeLoss(c *httpapi.Call) (a status.AcknowledgedLos
 	if err := cmp.Or(termErr, dryErr); err != nil {
 		return a, err
 	}
-	before, err := changeQueue(s, c, func(ctx context.Context, uid uint64) (*status.DataLoss, error) {
-		return s.node.AcknowledgeLoss(ctx, uid, term, dry)
-	})
+	before, err := changeQueue(s, c, acknowledgeLoss.with(s.ops, lossRequest{Term: term, DryRun: dry}))
 	if err != nil {
 		return a, err
 	}
@@ -43,4 +44,56 @@ func (s *queueRoutes) acknowledgeLoss(c *httpapi.Call) (a status.AcknowledgedLos
 	}
 	c.Audit.Unchanged = len(a.Events) == 0
 	return a, nil
+}
+
+// dataLossOf returns the data-loss events of a queue, or nil if it has had none.
+func dataLossOf(s *queue.State) *status.DataLoss {
+	count, latest := s.Losses()
+	if count == 0 {
+		return nil
+	}
+	d := &status.DataLoss{Count: count, Acknowledged: s.AcknowledgedLosses()}
+	for _, l := range latest {
+		d.Events = append(d.Events, status.LossEvent(l))
+	}
+	return d
+}
+
+// hasOpenLoss reports whether this node's replica of a queue has a data-loss event that is not acknowledged.
+func (o *Operations) hasOpenLoss(uid uint64) (open bool) {
+	if q := o.cluster.Queue(uid); q != nil {
+		q.Read(func(s *queue.State) {
+			count, _ := s.Losses()
+			open = count > s.AcknowledgedLosses()
+		})
+	}
+	return open
+}
+
+// lossRequest asks a queue's leader to acknowledge its data-loss events up to a term.
+type lossRequest struct {
+	Term   uint64 `json:"term"`
+	DryRun bool   `json:"dryRun"`
+}
+
+var acknowledgeLoss = declareOnLeader(leaderCall[lossRequest, *status.DataLoss]{
+	name:    "loss",
+	changes: func(r lossRequest) bool { return !r.DryRun }, serve: ledQueue.acknowledgeLoss,
+})
+
+// acknowledgeLoss returns the events as they were before it acknowledged them.
+func (l ledQueue) acknowledgeLoss(ctx context.Context, r lossRequest) (before *status.DataLoss, _ *wire.Error) {
+	if err := l.ConfirmLeadership(ctx); err != nil {
+		return nil, err
+	}
+	l.Queue.Read(func(s *queue.State) { before = dataLossOf(s) })
+	if before == nil || r.DryRun {
+		return before, nil
+	}
+	// A later event must stay open, even if the command is applied after it.
+	term := min(r.Term, before.Events[len(before.Events)-1].Term)
+	if _, err := l.Ask(ctx, queue.Command{Kind: queue.AcknowledgeLoss, Term: term}); err != nil {
+		return nil, &wire.Error{Code: wire.MutationIndeterminate, Detail: cluster.CauseOf(err)}
+	}
+	return before, nil
 }

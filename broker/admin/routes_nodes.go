@@ -53,7 +53,7 @@ func (s *resourceRoutes) nodeRoutes() []httpapi.Route {
 }
 
 func (s *resourceRoutes) joinSettings(*httpapi.Call) (status.JoinSettings, error) {
-	return s.node.JoinSettings(), nil
+	return s.ops.c.JoinSettings(), nil
 }
 
 func (s *resourceRoutes) addNode(c *httpapi.Call) (a status.NodeAnswer, err error) {

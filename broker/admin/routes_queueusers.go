@@ -16,33 +16,12 @@ import (
 	"weida/internal/text/duration"
 )
 
-// queueRoutes serves the requests that go to a queue's leader.
-type queueRoutes struct {
-	*observer
-	changes *changeLimits
-}
-
-// askQueue makes a call for the queue that a request names, and turns its error into a refusal.
-func askQueue[A any](s *queueRoutes, c *httpapi.Call, call func(context.Context, uint64) (A, error)) (a A, _ error) {
-	uid, err := s.queueUID(c)
-	if err != nil {
-		return a, err
-	}
-	ctx, cancel := s.changes.withTimeout(c)
-	defer cancel()
-	if a, err = call(ctx, uid); err != nil {
-		return a, refusedByLeader(err)
-	}
-	return a, nil
-}
-
-// changeQueue is askQueue for a call that counts against the limit on concurrent changes.
-func changeQueue[A any](s *queueRoutes, c *httpapi.Call, call func(context.Context, uint64) (A, error)) (a A, _ error) {
-	if err := s.changes.begin(c); err != nil {
-		return a, err
-	}
-	defer s.changes.end(c)
-	return askQueue(s, c, call)
+// queueUsers lists and ends the users of a queue, whichever node leads it. Tests replace it.
+type queueUsers interface {
+	Subscriptions(ctx context.Context, uid uint64, page status.UsersPage) (status.SubscriptionList, error)
+	Producers(ctx context.Context, uid uint64, page status.UsersPage) (status.ProducerList, error)
+	// End returns the ids that it has ended, in order. After wire.MutationIndeterminate, any of them may have ended.
+	End(ctx context.Context, uid uint64, r status.EndRequest) ([]string, error)
 }
 
 func (s *queueRoutes) userRoutes() []httpapi.Route {
@@ -64,7 +43,7 @@ func (s *queueRoutes) userRoutes() []httpapi.Route {
 	}
 	return []httpapi.Route{
 		s.backlogRoute(), s.messageGroupsRoute(),
-		httpapi.JSON(listUsers(s, Node.Subscriptions), httpapi.Route{
+		httpapi.JSON(listUsers(s, queueUsers.Subscriptions), httpapi.Route{
 			Method: "GET", Path: subscriptions, Needs: httpapi.QueueViewer,
 			Summary: "list a queue's subscriptions by id", Params: paging,
 		}),
@@ -73,7 +52,7 @@ func (s *queueRoutes) userRoutes() []httpapi.Route {
 			Summary: "end subscriptions; their unsettled messages return to the queue",
 			Params:  append(slices.Clone(ending), paramYes),
 		}),
-		httpapi.JSON(listUsers(s, Node.Producers), httpapi.Route{
+		httpapi.JSON(listUsers(s, queueUsers.Producers), httpapi.Route{
 			Method: "GET", Path: producers, Needs: httpapi.QueueViewer,
 			Summary: "list a queue's producer ids", Params: paging,
 		}),
@@ -86,14 +65,14 @@ func (s *queueRoutes) userRoutes() []httpapi.Route {
 
 // listUsers returns the function of a route that serves one page of a list.
 func listUsers[L status.SubscriptionList | status.ProducerList](
-	s *queueRoutes, list func(Node, context.Context, uint64, status.UsersPage) (L, error),
+	s *queueRoutes, list func(queueUsers, context.Context, uint64, status.UsersPage) (L, error),
 ) func(*httpapi.Call) (L, error) {
 	return func(c *httpapi.Call) (items L, err error) {
 		page, err := usersPage(c)
 		if err != nil {
 			return items, err
 		}
-		return askQueue(s, c, func(ctx context.Context, uid uint64) (L, error) { return list(s.node, ctx, uid, page) })
+		return askQueue(s, c, func(ctx context.Context, uid uint64) (L, error) { return list(s.users, ctx, uid, page) })
 	}
 }
 
@@ -111,7 +90,7 @@ func (s *queueRoutes) endUsers(c *httpapi.Call, kind status.UserKind) (a status.
 		}
 	}
 	ids, err := changeQueue(s, c, func(ctx context.Context, uid uint64) ([]string, error) {
-		return s.node.End(ctx, uid, r)
+		return s.users.End(ctx, uid, r)
 	})
 	switch {
 	case err != nil:
@@ -147,10 +126,10 @@ func (s *queueRoutes) admitReturns(c *httpapi.Call, r status.EndRequest) error {
 // unsettledOf counts the messages of the subscriptions that a request would end.
 func (s *queueRoutes) unsettledOf(ctx context.Context, uid uint64, r status.EndRequest) (count uint64, _ error) {
 	r.DryRun = true
-	ids, err := s.node.End(ctx, uid, r)
+	ids, err := s.users.End(ctx, uid, r)
 	for page := (status.UsersPage{Limit: status.UsersPageMax}); err == nil && len(ids) > 0; {
 		var list status.SubscriptionList
-		list, err = s.node.Subscriptions(ctx, uid, page)
+		list, err = s.users.Subscriptions(ctx, uid, page)
 		for _, sub := range list.Items {
 			if slices.Contains(ids, sub.ID) {
 				count += sub.Unsettled

@@ -27,7 +27,9 @@ type usersRig struct {
 
 func newUsersRig(t *testing.T) *usersRig {
 	r := &usersRig{rig: newRig(t, Options{})}
-	r.h = NewHandler(r, Options{Log: slog.New(slog.NewTextHandler(&r.log, nil))})
+	h := newHandler(r, Options{Log: slog.New(slog.NewTextHandler(&r.log, nil))})
+	h.queue.users = r
+	r.h = h
 	r.want(http.StatusCreated, "PUT", "/v1/queues/eu%2Fq", `{"spec":{}}`)
 	r.log.take()
 	return r

@@ -14,6 +14,8 @@ import (
 
 	"weida/broker/admin/httpapi"
 	"weida/broker/api/status"
+	"weida/broker/control"
+	"weida/broker/nodecall"
 	"weida/broker/wire"
 )
 
@@ -199,7 +201,7 @@ func (s *quorumRoutes) transfer(c *httpapi.Call) (a status.TransferResponse, err
 	case a.Begun:
 		err = s.node.Transfer(ctx, t.Group, t.To, stay)
 	case t.MayStay && !stay:
-		recorded, err = s.node.KeepLeader(ctx, t.Group, t.To)
+		recorded, err = s.ops.placeLeader(ctx, t.Group, t.To)
 	}
 	if err != nil {
 		return a, notTransferred(err)
@@ -210,7 +212,7 @@ func (s *quorumRoutes) transfer(c *httpapi.Call) (a status.TransferResponse, err
 
 // notTransferred converts the error of a transfer that was not started.
 func notTransferred(err error) error {
-	switch code := CodeOf(err); code {
+	switch code := nodecall.CodeOf(err); code {
 	case wire.ChangePending, wire.NoGroup, wire.NotLeader, wire.Unsafe, wire.Conflict:
 		detail := err.Error()
 		if told, ok := errors.AsType[*wire.Error](err); ok {
@@ -252,7 +254,7 @@ func (s *quorumRoutes) recoverQueue(c *httpapi.Call) (a status.RecoverResponse, 
 	}
 	ctx, cancel := s.changes.withTimeout(c)
 	defer cancel()
-	res, err := s.node.Recover(ctx, command)
+	res, err := s.node.Commit(ctx, control.Command{Recover: &command})
 	if err != nil {
 		return a, notAnswered(err)
 	}

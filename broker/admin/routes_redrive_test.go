@@ -16,7 +16,6 @@ import (
 
 // redrivingNode records the redrives that it is asked for.
 type redrivingNode struct {
-	Node
 	asked chan status.Redrive
 }
 
@@ -37,7 +36,7 @@ func newPolicyRig(t *testing.T, prepare func(*handler)) *apiRig {
 func TestRedriveRoute(t *testing.T) {
 	t.Parallel()
 	asked := make(chan status.Redrive, 1)
-	r := newPolicyRig(t, func(h *handler) { h.observer.node = redrivingNode{h.observer.node, asked} })
+	r := newPolicyRig(t, func(h *handler) { h.queue.redriver = redrivingNode{asked} })
 	uid := make(map[string]uint64)
 	for name, target := range map[string]string{"d": "", "mine": "d", "theirs": "d", "other": ""} {
 		a := r.want(http.StatusCreated, "PUT", "/v1/queues/"+name, `{"spec":{"delivery":{"deadLetterQueue":"`+target+`"}}}`)

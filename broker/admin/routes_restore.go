@@ -2,6 +2,7 @@ package admin
 
 import (
 	"cmp"
+	"context"
 
 	"weida/broker/admin/httpapi"
 	"weida/broker/api/status"
@@ -62,4 +63,16 @@ func (s restoreRoutes) finish(c *httpapi.Call) (r status.Restore, err error) {
 	}
 	c.Audit.Unchanged = !res.Changed
 	return s.get(c)
+}
+
+// EndRestore implements Node.
+func (o *Operations) EndRestore(ctx context.Context, c control.EndRestore) (control.Result, error) {
+	if !o.cluster.ID().Restored() {
+		return control.Result{}, nil
+	}
+	res, err := o.registry.Propose(ctx, control.Command{EndRestore: &c})
+	if err == nil {
+		o.cluster.CatchUp(ctx) // so that the caller reads its own write
+	}
+	return res, err
 }

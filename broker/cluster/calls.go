@@ -19,7 +19,7 @@ import (
 const (
 	// callCommand carries a command for the control log. The reply is a commandReply in JSON.
 	callCommand = 1
-	// callAdmin carries a request from one node's admin API to another's.
+	// callAdmin carries a call of package nodecall.
 	callAdmin = 2
 	// callJoin asks for the id of the caller's replica of the control log. The reply is 8 bytes; zero if it has none.
 	callJoin = 3
@@ -144,7 +144,10 @@ func (reply *commandReply) outcome(err error) (control.Result, error) {
 	return control.Result{}, err
 }
 
-// Ask sends a request to another node's Config.ServeAdmin.
+// Reachable implements nodecall.Links.
+func (p *Peers) Reachable(node raftstore.NodeID) bool { return p.links.Reachable(node) }
+
+// Ask implements nodecall.Links.
 func (p *Peers) Ask(ctx context.Context, to raftstore.NodeID, request []byte) ([]byte, error) {
 	return p.links.Call(ctx, to, append([]byte{callAdmin}, request...))
 }

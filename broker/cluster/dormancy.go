@@ -3,43 +3,75 @@ package cluster
 import (
 	"cmp"
 	"context"
+	"errors"
 	"time"
 
 	"weida/broker/cluster/dormant"
 	"weida/broker/control"
+	"weida/broker/nodecall"
 	"weida/broker/queue/engine"
 	"weida/internal/host/wait"
 	"weida/raftstore"
 )
 
-// This file makes open replicas dormant, and opens dormant ones. Package dormant has the rules.
+// This file connects package dormant to the open replicas.
 
-// ClosesIdle reports whether this node leaves the replicas of idle queues closed.
-func (m *Manager) ClosesIdle() bool {
-	replicas := m.Queues.Len() + m.DormantSet.Len() + m.Unopened()
-	return m.c.CloseIdleAfter > 0 || replicas >= cmp.Or(m.c.DormantFrom, dormant.ReplicasMin)
+func (m *Manager) newClosedReplicas() *dormant.Replicas {
+	c, r := &m.c, m.Replicas
+	return dormant.NewReplicas(dormant.Options{
+		Dir: c.Dir, Store: c.Store, Tails: r.tails, Registry: m.Registry, Clocks: m.Clocks, Memory: c.Memory,
+		ReplicasMin: c.DormantFrom, TrustFrom: c.TrustFrom, OpenMax: c.OpenMax, CloseIdleAfter: c.CloseIdleAfter,
+		OpenCount: m.Queues.Len, Queue: m.Queues.byGroup, Open: r.openClosed, Opened: m.queueOpened,
+		Sound:    func(k *control.Queue) bool { return r.opensUndecided(k) && r.Diverged(k) == nil },
+		DiskFull: func() bool { return r.host.Disk().State&raftstore.DiskNoSpace != 0 },
+	})
 }
 
-func (m *Manager) openMax() int { return cmp.Or(m.c.OpenMax, dormant.OpenMaxOf(m.c.Memory)) }
+// listReplicas notes the replicas that the registry places on this node.
+func (m *Manager) listReplicas() {
+	var uids []uint64
+	queues := m.Registry.Copy().Queues
+	for i := range queues {
+		if m.self.replica(&queues[i]) != nil {
+			uids = append(uids, queues[i].Metadata.UID)
+		}
+	}
+	m.Closed.List(uids)
+}
 
-// CloseAfter returns how long a queue has to be unused now before its replicas close. requested says that a client has
-// used it since it was opened.
-func (m *Manager) CloseAfter(requested bool) time.Duration {
-	openMax := m.openMax()
-	if !requested {
-		openMax /= dormant.UnrequestedShare
+// OpenQueues opens the replicas of the node's start; see dormant.Replicas.Start. If there are any, call it only after
+// Ready.
+func (m *Manager) OpenQueues() { m.Closed.Start(m.endOpening, m.tasks.run) }
+
+// openClosed implements dormant.Options.Open.
+func (r *Replicas) openClosed(uid uint64, past *engine.Past, summary *dormant.Summary) {
+	k, ok := r.registry.QueueOf(uid)
+	if !ok || !r.opensUndecided(&k) {
+		return
 	}
-	if m.Queues.Len() > openMax {
-		return dormant.CrowdedCloseAfter
+	q, err := r.open(&k, r.self.replica(&k), past, summary)
+	if _, logged := errors.AsType[*control.Trouble](err); err != nil && !logged {
+		r.dir.Log.Error("queue not opened", "queue", k.Metadata.Name, "err", err)
 	}
-	return cmp.Or(m.c.CloseIdleAfter, dormant.CloseAfter)
+	if err == nil && k.Status.ObservedGeneration > 0 {
+		q.SetReady()
+	}
+}
+
+// opensUndecided reports whether this node has a replica of a queue that needs no decision of the reconciler.
+func (r *Replicas) opensUndecided(k *control.Queue) bool {
+	uid, row := k.Metadata.UID, r.self.replica(k)
+	var retired bool
+	r.registry.Read(func(s *control.State) { retired = len(s.RetiredOf(uid)) > 0 })
+	if k.Status.Destroying || row == nil || retired || len(r.toSetAside(uid, k.Status.Placement)) > 0 {
+		return false
+	}
+	wait, err := r.mustCatchUp(k, row)
+	return err != nil || !wait
 }
 
 // Dormant returns the summary of this node's replica of a queue, or nil if that is not dormant.
 func (m *Manager) Dormant(uid uint64) *dormant.Summary { return m.DormantSet.Get(uid) }
-
-// Closed reports whether this node's replica of a queue is dormant, or about to be opened.
-func (m *Manager) Closed(uid uint64) bool { return m.closed.has(uid) }
 
 // ReplicaOf returns this node's open replica of a queue, or else the summary of its dormant one. Both may be nil.
 func (m *Manager) ReplicaOf(k *control.Queue) (*engine.Queue, *dormant.Summary) {
@@ -50,43 +82,45 @@ func (m *Manager) ReplicaOf(k *control.Queue) (*engine.Queue, *dormant.Summary) 
 	return nil, cmp.Or(summary, m.Dormant(k.Metadata.UID)) // again, for one that has closed meanwhile
 }
 
-// AllDormant returns the summaries of all dormant replicas, in no order.
-func (m *Manager) AllDormant() []*dormant.Summary { return m.DormantSet.All() }
-
 // CloseIdle closes a replica and makes it dormant with a summary. It returns false if the summary is out of date, or
 // the queue has been used since the last call of its TakeUsed.
 //
 // To Raft this is a restart of one replica, so no race with it can lose a message.
 func (m *Manager) CloseIdle(q *engine.Queue, s *dormant.Summary, untilDue time.Duration) bool {
-	var c *closedReplica
+	var stopped func(*engine.Past)
 	uid := s.Group.ID
 	m.Registry.Read(func(state *control.State) { // the lock keeps the reconciler from beginning a job
 		if state.QueueVersion(uid) != s.Version || dormant.ClusterDigest(state) != s.Cluster ||
-			m.jobs.busy(uid) || m.closed.has(uid) {
+			m.jobs.busy(uid) || m.Closed.Has(uid) {
 			return
 		}
-		m.Queues.removeUnused(q, func() { c = m.closed.addDormant(s, untilDue) })
+		m.Queues.removeUnused(q, func() { stopped = m.Closed.Add(s, untilDue) })
 	})
-	if c == nil {
+	if stopped == nil {
 		return false
 	}
 	m.Replicas.host.StopQuietly(q.ID())
 	m.Queues.stop(q)
 	if end := q.Group().Status(); end.ReadOnly != nil || uint64(end.Marks.Term) != s.Group.Term ||
 		uint64(end.Marks.Written) != s.Group.Written {
-		m.closed.withdraw(s) // a message of Raft came before the stop
+		m.Closed.Withdraw(s) // a message of Raft came before the stop
 	}
-	c.stopped(q.Past())
-	m.recordTails(s)
+	stopped(q.Past())
+	m.Closed.RecordTails(s)
 	return true
 }
 
-// Wake opens a closed replica, and waits until it knows a leader or ctx ends.
+// wakeWait limits the wait for the leader of a dormant queue. It ends before a caller asks the next node.
+const wakeWait = nodecall.ReadTimeout * 2 / 3
+
+// Wake opens a closed replica, and waits briefly until it knows a leader. A request then need not be repeated.
 func (m *Manager) Wake(ctx context.Context, uid uint64) {
-	if m.Queues.use(uid) != nil || !m.closed.ask(uid, byClient) {
+	ctx, cancel := context.WithTimeout(ctx, wakeWait)
+	defer cancel()
+	if m.Queues.use(uid) != nil || !m.Closed.Ask(uid) {
 		return
 	}
-	if m.Registry.Await(ctx, func(*control.State) bool { return !m.closed.has(uid) }) != nil {
+	if m.Registry.Await(ctx, func(*control.State) bool { return !m.Closed.Has(uid) }) != nil {
 		return
 	}
 	for q := m.Queues.use(uid); q != nil; {
@@ -95,83 +129,5 @@ func (m *Manager) Wake(ctx context.Context, uid uint64) {
 		if l.Local != nil || l.Leader.Node != 0 || !wait.For(ctx, l.Changed) {
 			return
 		}
-	}
-}
-
-// OpenDormant has a replica opened in its turn. Its summary answers for it until then.
-func (m *Manager) OpenDormant(s *dormant.Summary) { m.closed.ask(s.Group.ID, inBackground) }
-
-// Withdraw is OpenDormant for a replica whose summary is known to be wrong. That no longer answers for it.
-func (m *Manager) Withdraw(s *dormant.Summary) { m.closed.withdraw(s) }
-
-// dormancyPoll is the time between two looks at the registry and the disk.
-const dormancyPoll = 250 * time.Millisecond
-
-// dormancyWatch opens the replicas whose summaries have ceased to hold because of the registry or the disk.
-type dormancyWatch struct {
-	m       *Manager
-	version uint64 // of the registry at the last look
-	cluster uint64 // its dormant.ClusterDigest
-	full    bool   // the disk had no space then
-}
-
-func newDormancyWatch(m *Manager) *dormancyWatch {
-	w := &dormancyWatch{m: m}
-	m.Registry.Read(func(s *control.State) {
-		w.version = s.Version()
-		w.cluster = dormant.ClusterDigest(s)
-	})
-	return w
-}
-
-func (w *dormancyWatch) run(ctx context.Context) {
-	for wait.Tick(ctx, dormancyPoll) {
-		w.followRegistry()
-		w.followDisk()
-	}
-}
-
-// followRegistry visits all dormant replicas only after a change of the nodes, or of thousands of records.
-func (w *dormancyWatch) followRegistry() {
-	var changes []control.Change
-	before, complete := w.cluster, true
-	w.m.Registry.Read(func(s *control.State) {
-		if s.Version() != w.version {
-			changes, complete = s.Changes(w.version, control.HistoryMax)
-			w.version = s.Version()
-			w.cluster = dormant.ClusterDigest(s)
-		}
-	})
-	for i := range changes {
-		if s := w.m.Dormant(changes[i].UID); s != nil {
-			w.check(s)
-		}
-	}
-	if !complete || w.cluster != before {
-		for _, s := range w.m.AllDormant() {
-			w.check(s)
-		}
-	}
-}
-
-func (w *dormancyWatch) check(s *dormant.Summary) {
-	if w.m.Registry.QueueVersion(s.Group.ID) != s.Version {
-		w.m.closed.ask(s.Group.ID, byRegistry)
-	} else if s.Cluster != w.cluster {
-		w.m.OpenDormant(s)
-	}
-}
-
-// followDisk opens replicas when the disk becomes full, so that their leaders move and the status names them. None
-// closes until there is space, so it opens no more than the node has memory for.
-func (w *dormancyWatch) followDisk() {
-	was := w.full
-	w.full = w.m.Replicas.host.Disk().State&raftstore.DiskNoSpace != 0
-	if !w.full || was {
-		return
-	}
-	all := w.m.AllDormant()
-	for _, s := range all[:min(len(all), max(w.m.openMax()-w.m.Queues.Len(), 0))] {
-		w.m.OpenDormant(s)
 	}
 }

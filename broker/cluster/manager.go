@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"weida/broker/client"
@@ -16,13 +15,16 @@ import (
 	"weida/broker/cluster/dormant"
 	"weida/broker/cluster/recovery"
 	"weida/broker/cluster/registry"
+	"weida/broker/cluster/slownode"
 	"weida/broker/connector/driver"
 	"weida/broker/control"
 	"weida/broker/control/placement"
 	"weida/broker/endpoint"
 	"weida/broker/endpoint/peer"
 	"weida/broker/internal/datadir"
+	"weida/broker/nodecall"
 	"weida/broker/queue/engine"
+	"weida/broker/queue/quota"
 	"weida/broker/wire"
 	"weida/internal/host/memory"
 	"weida/internal/host/wait"
@@ -80,8 +82,6 @@ type Config struct {
 	Listen func() (*endpoint.Listener, error)
 	// Client returns the options with which a connector or a mover becomes a client of this node.
 	Client func() client.Options
-	// ServeAdmin answers another node's Peers.Ask.
-	ServeAdmin func(ctx context.Context, request []byte) ([]byte, error)
 	// Held, unless it is nil, returns how long the expiry of an unused queue must still wait for its clients.
 	Held func(_ context.Context, _ *control.Queue, overdue time.Duration) time.Duration
 	// RequesterIsFull reports whether too many replies are known to wait for a consumer of direct reply-to.
@@ -106,18 +106,21 @@ type Config struct {
 }
 
 // Manager is a node's part in its cluster. Its methods are called in this order: New, Configure, Open, Start,
-// OpenQueues, Stop, StopOpening, Close. The others may be called from any goroutine after Open.
+// OpenQueues, Stop, Closed.Stop, Close. The others may be called from any goroutine after Open.
 type Manager struct {
 	Registry *registry.Registry
 	Queues   *Queues
 	Replicas *Replicas
 	Movers   *Movers
+	Members  *nodecall.Members
 	Peers    *Peers // nil without seeds
 
-	Revocations *Revocations  // the node runs it
-	Clocks      *clocks.Set   // the node records the readings
-	Summaries   *dormant.File // the node adds to it after OpenQueues
-	DormantSet  *dormant.Set  // only the Manager changes it
+	Revocations *Revocations // the node runs it
+	Clocks      *clocks.Set
+	Closed      *dormant.Replicas
+	DormantSet  *dormant.Set // that of Closed
+	Quotas      *quota.Ledger
+	Slow        slownode.Monitor
 
 	c          Config
 	self       *self
@@ -135,12 +138,8 @@ type Manager struct {
 	connectors *connectorRuntime
 	expirer    *expirer
 	owners     *owners
-	closed     *closedReplicas
 	jobs       jobRunner
-	startOrder []uint64 // the uids of the replicas of the start, until OpenQueues returns
-	endOpening func()   // see raftstore.Host.BeginOpening
-
-	unchecked atomic.Int64 // see Unchecked
+	endOpening func() // see raftstore.Host.BeginOpening
 }
 
 // New reads the node's files and finds its place among the seeds. It starts nothing.
@@ -155,10 +154,15 @@ func New(c Config) (_ *Manager, err error) {
 	m.vacate = sync.OnceFunc(func() { close(m.vacated) })
 	m.displaced = displacement{log: c.Dir.Log, done: make(chan struct{}), closeLinks: m.Close}
 	m.versions = versionKeeper{dir: c.Dir, registry: m.Registry, max: c.MaxVersion, hold: c.Hold, first: c.FirstEntries}
+	m.Members = nodecall.NewMembers(m.self.fingerprint, m.Registry.Nodes)
+	calls.Register(m.Members, m)
+	m.Quotas = m.newLedger()
 	if len(c.Seeds) > 0 || c.Join != nil {
 		if m.Peers, err = newPeers(&c, m.Registry, m.linkEvent, m.versions.required); err != nil {
 			return nil, err
 		}
+		m.Members.Links = m.Peers
+		m.Peers.serveAdmin = m.Members.Serve
 		m.nodeLog.setMembers(m.Peers.named, false)
 		m.versions.peers, m.membership.self, m.membership.key = m.Peers, m.Peers.number, m.self.fingerprint
 		m.linker = linker{peers: m.Peers, membership: &m.membership, failed: func(err error) {
@@ -188,11 +192,9 @@ func New(c Config) (_ *Manager, err error) {
 			m.Revocations.schedule(uid)
 		},
 	}
-	m.Summaries = &dormant.File{Dir: c.Dir}
-	m.closed = newClosedReplicas(m.Replicas, m.queueOpened)
-	m.closed.room = min(pacedRoom, dormant.OpenMaxOf(c.Memory)/3)
+	m.Closed = m.newClosedReplicas()
 	m.jobs = jobRunner{tasks: m.tasks, done: m.Registry.Wake}
-	m.DormantSet = &m.closed.dormant
+	m.DormantSet = &m.Closed.Set
 	if err = claimDirectory(c.Dir, c.Store, m.ID()); err == nil {
 		err = errors.Join(m.Replicas.load(), m.versions.load(), m.members.load(c.Dir))
 	}
@@ -209,9 +211,10 @@ func (m *Manager) Configure(o *raftstore.HostOptions) {
 		m.Registry.Read(func(s *control.State) { retired = s.GroupRetired(uint64(g)) })
 		return retired
 	}
-	o.Wanted = m.closed.wanted
+	o.Wanted = m.Closed.Wanted
 	o.Closed = func() []raftstore.GroupID {
-		return lists.Map(m.AllDormant(), func(s *dormant.Summary) raftstore.GroupID { return raftstore.GroupID(s.Group.ID) })
+		idOf := func(s *dormant.Summary) raftstore.GroupID { return raftstore.GroupID(s.Group.ID) }
+		return lists.Map(m.DormantSet.All(), idOf)
 	}
 	o.Compare = func() bool { return wait.Closed(m.Ready()) }
 	if m.Peers != nil {
@@ -234,11 +237,11 @@ func (m *Manager) Open(ctx context.Context, host *raftstore.Host) error {
 		return err
 	}
 	m.versions.open(ctx)
-	m.Clocks.Retain(m.ClockPeers()) // before any queue opens
+	m.Clocks.Retain(m.clockPeers()) // before any queue opens
 	m.Replicas.rewriteBegun()
 	m.listReplicas()
 	m.endOpening = host.BeginOpening(nil)
-	o.Postponed = m.closed.postponed
+	o.Postponed = m.Closed.Postponed
 	m.Registry.SetReconciler(control.NewReconciler(&reconcilerRuntime{
 		self: m.self, host: host, registry: m.Registry, peers: m.Peers, queues: m.Queues, replicas: m.Replicas,
 		tasks: m.tasks, jobs: &m.jobs, destroyed: make(map[uint64]uint64),
@@ -327,9 +330,13 @@ func (m *Manager) Start(l *endpoint.Listener) {
 		m.tasks.run(m.leaveIfStale)
 		m.tasks.run(m.announceStop)
 		m.tasks.run(m.announceDiverged)
+		m.tasks.run(m.watchOwnSpeed)
 		m.tasks.run(func(ctx context.Context) { m.members.run(ctx, m.Registry, &m.membership, m.Peers) })
 	}
 	m.tasks.run(m.Registry.Reconcile)
+	m.tasks.run(m.watchClocks)
+	m.tasks.run(m.awaitRestore)
+	m.tasks.run(m.Quotas.Run)
 }
 
 // Ready is closed once the node knows that its cluster has control.MinClusterVersion. Until then it opens no queue,
@@ -357,7 +364,7 @@ func (m *Manager) Hasten(uid uint64) {
 	if q := m.Queues.use(uid); q != nil {
 		m.expedite(q)
 	} else {
-		m.closed.ask(uid, byClient)
+		m.Closed.Ask(uid)
 	}
 }
 
@@ -367,24 +374,6 @@ func (m *Manager) expedite(q *engine.Queue) {
 		m.Replicas.host.Expedite(q.ID())
 	}
 }
-
-// ClockPeers returns the other members.
-func (m *Manager) ClockPeers() (peers []uint64) {
-	if m.Peers == nil {
-		return nil
-	}
-	m.Registry.Read(func(s *control.State) {
-		for _, node := range s.Nodes() {
-			if node.Number() != uint64(m.Peers.Number()) {
-				peers = append(peers, node.Number())
-			}
-		}
-	})
-	return peers
-}
-
-// Linked signals to one receiver that a link has come up.
-func (m *Manager) Linked() <-chan struct{} { return m.linked }
 
 // Go runs f as background work. Its context ends with Stop.
 func (m *Manager) Go(f func(context.Context)) { m.tasks.run(f) }
@@ -519,7 +508,7 @@ func (m *Manager) readyQueue(name string) (*engine.Queue, *wire.Error) {
 	for _, condition := range k.Status.Conditions {
 		detail = condition.Message
 	}
-	if m.closed.ask(k.Metadata.UID, byClient) {
+	if m.Closed.Ask(k.Metadata.UID) {
 		detail = "The node is opening the queue's log"
 	}
 	return nil, &wire.Error{Code: wire.NotReady, Detail: detail}
@@ -542,7 +531,7 @@ func (m *Manager) AwaitQueue(ctx context.Context, name string) error {
 func (m *Manager) Opening(name string) <-chan struct{} {
 	changed := m.Registry.Changed()
 	k, ok := m.Registry.Queue(name)
-	if ok && m.closed.has(k.Metadata.UID) {
+	if ok && m.Closed.Has(k.Metadata.UID) {
 		return changed
 	}
 	switch {
@@ -612,4 +601,18 @@ func WithErr(err error, attrs ...any) []any {
 		return attrs
 	}
 	return append(attrs, "err", err)
+}
+
+// Queue returns this node's open replica of the queue with a uid, or nil.
+func (m *Manager) Queue(uid uint64) *engine.Queue {
+	if k, ok := m.Registry.QueueOf(uid); ok {
+		return m.Queues.Of(&k)
+	}
+	return nil
+}
+
+// ReachesControlLeader reports whether this node leads the control group, or has a link to its leader.
+func (m *Manager) ReachesControlLeader() bool {
+	l, _ := m.Registry.Leadership()
+	return l.Leads || m.Members.Reaches(uint64(l.Leader))
 }

@@ -14,6 +14,18 @@ import (
 	"weida/wal"
 )
 
+// Each start draws a nonce, by which peers recognize a copy of a data directory. These cases need care:
+//
+//   - a crash between drawing the nonce and registering it: The next start remembers the nonce, so it is accepted.
+//   - a copy of a running node's directory: Peers first probe the earlier process for up to a second. If it answers,
+//     the newcomer exits. Otherwise the earlier process exits when it resumes. The newcomer links with no peer until
+//     all have answered it or a second has passed, because a peer without a link to the earlier process would accept
+//     it. A restart after kill -9, or beside a silent peer, can wait that second for its links.
+//   - a cold start without a control majority: What the peers remember decides. Two copies that meet different peers
+//     can both run until one is registered or meets a peer of the other.
+//   - 1,024 starts without a registration: The node is refused and must be added again.
+//   - a snapshot of a virtual machine with its memory, or a single node: Not detected.
+
 // self identifies this process. The strings are in the registry's format.
 type self struct {
 	name, fingerprint, disk, nonce string

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"weida/broker/access"
+	"weida/broker/cluster/dormant"
 	"weida/broker/cluster/registry"
 	"weida/broker/control"
 	"weida/broker/endpoint"
@@ -54,7 +55,7 @@ func (o *orphans) sweepOpened(ctx context.Context) {
 		for _, uid := range uids {
 			if q := o.queues.byGroup(uid); q != nil && q.Leadership().Local != nil {
 				o.sweepQueue(ctx, q)
-			} else if !rests(q) { // its election may be under way
+			} else if !dormant.Rests(q) { // its election may be under way
 				o.queueOpened(uid)
 			}
 		}

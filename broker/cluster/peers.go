@@ -60,7 +60,7 @@ type routeTable struct {
 
 // newPeers finds this node's number and prepares the links to the members that the node file names.
 func newPeers(c *Config, r *registry.Registry, event func(peer.Event), requiredVersion func() uint32) (*Peers, error) {
-	p := &Peers{number: c.Number, admin: c.Admin, registry: r, serveAdmin: c.ServeAdmin}
+	p := &Peers{number: c.Number, admin: c.Admin, registry: r}
 	read := p.readSeeds
 	if c.Join != nil {
 		read = p.readJoin

@@ -82,8 +82,8 @@ func (r *Replicas) restoring() func() bool {
 	return func() bool { return !r.restoreEnded.Load() }
 }
 
-// AwaitRestore lets the time of the queues run once the cluster serves applications.
-func (m *Manager) AwaitRestore(ctx context.Context) {
+// awaitRestore lets the time of the queues run once the cluster serves applications.
+func (m *Manager) awaitRestore(ctx context.Context) {
 	if !m.ID().Restored() || m.Registry.Await(ctx, (*control.State).RestoreEnded) != nil {
 		return
 	}

@@ -36,7 +36,8 @@ var patches = map[string]mutant.Patch{
 		New: "&& s.ready() > 0",
 	},
 	"lever-move": { // a move removes its messages, and stores none
-		Package: "weida/broker/operations", File: "selection.go", Old: "if r.To != 0 {", New: "if false {",
+		Package: "weida/broker/admin", File: "routes_levers_messages.go",
+		Old: "if r.To != 0 {", New: "if false {",
 	},
 	"history-body": mutant.OtherBody,
 	"history-gap":  mutant.SilentGap,

@@ -10,7 +10,7 @@ import (
 	"weida/segment"
 )
 
-// As in broker/operations.
+// As in broker/cluster/dormant/closer.
 const (
 	compareEvery = 500 * millisecond
 	closeTries   = 10

@@ -37,14 +37,16 @@ var subjects = []subject{
 	{"broker/client", quic + xxh3},
 	{"broker/control", ""},
 	{"broker/api", ""},
+	{"broker/nodecall", jsonV2},
 	{"broker/queue", ""},
 	{"broker/access", "github.com/coreos/go-oidc/v3" + jose + rate},
 	{"broker/session", quic + xxh3 + rate},
 	{"broker/connector", strings.Join(brokerClients, " ") + " github.com/twmb/franz-go github.com/nats-io/nkeys" + xxh3},
 	{"broker/cluster", "github.com/prometheus/procfs" + xxh3 + rate},
-	{"broker/admin", "github.com/prometheus/client_golang github.com/twmb/franz-go" + jsonV2 + rate},
+	{"broker/admin/httpapi", jsonV2},
 	{"broker/rabbit", jsonV2 + rate},
-	{"broker/operations", "github.com/prometheus/procfs" + jsonV2},
+	{"broker/admin", "github.com/prometheus/client_golang github.com/prometheus/procfs github.com/twmb/franz-go" +
+		jsonV2 + rate},
 	{"broker/internal/nodeparts", ""},
 	{"broker", ""},
 	{"broker/tests", "*"},
@@ -135,7 +137,8 @@ func violation(dir, imported string) string {
 func inTests(dir string) bool { return strings.Contains("/"+dir+"/", "/tests/") }
 
 func TestRuleForFoldersOfTests(t *testing.T) {
-	for dir, allowed := range map[string]bool{"cmd/weida": false, "workload": false, "broker/tests/a": true, "fuzz": true} {
+	cases := map[string]bool{"cmd/weida": false, "workload": false, "broker/tests/a": true, "fuzz": true}
+	for dir, allowed := range cases {
 		if why := violation(dir, module+"/broker/tests/b"); (why == "") != allowed {
 			t.Errorf("an import by %s gives %q", dir, why)
 		}

@@ -1,6 +1,7 @@
 package dormant
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -10,7 +11,13 @@ import (
 	"weida/raftstore"
 )
 
-// This file says when a replica may be dormant.
+// This file says when a replica may be dormant. It gets a summary if:
+//
+//   - its log is flushed and applied, and the planned leader has quiesced (AtRest)
+//   - the queue has no consumer, open delivery, dead letter, pause, notice, lifetime or history, and no deadline within
+//     a minute (MayClose and Settled)
+//   - it has another copy, because a closed log does not open with a damaged entry. That is two other replicas, or else
+//     the summary's snapshot of a queue without messages (Replaceable).
 
 const (
 	// ReplicasMin is the number of replicas from which a node closes idle ones. Fewer open within a second.
@@ -91,4 +98,25 @@ func AtRest(s *raftstore.Status, k *control.Queue, up func(node uint64) bool) bo
 
 func isDown(up func(node uint64) bool) func(control.Replica) bool {
 	return func(p control.Replica) bool { return !up(p.Number) }
+}
+
+// ClosesIdle reports whether this node leaves the replicas of idle queues closed.
+func (s *Replicas) ClosesIdle() bool {
+	replicas := s.o.OpenCount() + s.Set.Len() + s.Unopened()
+	return s.o.CloseIdleAfter > 0 || replicas >= cmp.Or(s.o.ReplicasMin, ReplicasMin)
+}
+
+func (s *Replicas) openMax() int { return cmp.Or(s.o.OpenMax, OpenMaxOf(s.o.Memory)) }
+
+// CloseAfter returns how long a queue has to be unused now before its replicas close. requested says that a client has
+// used it since it was opened.
+func (s *Replicas) CloseAfter(requested bool) time.Duration {
+	most := s.openMax()
+	if !requested {
+		most /= UnrequestedShare
+	}
+	if s.o.OpenCount() > most {
+		return CrowdedCloseAfter
+	}
+	return cmp.Or(s.o.CloseIdleAfter, CloseAfter)
 }

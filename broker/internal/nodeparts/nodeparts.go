@@ -5,10 +5,10 @@ package nodeparts
 import (
 	"context"
 
+	"weida/broker/admin"
 	"weida/broker/client"
 	"weida/broker/cluster"
 	"weida/broker/endpoint"
-	"weida/broker/operations"
 	"weida/broker/session"
 	"weida/fsync"
 	"weida/raftstore"
@@ -18,7 +18,7 @@ import (
 type Parts struct {
 	Cluster    *cluster.Manager
 	Clients    *session.Server
-	Operations *operations.Node
+	Operations *admin.Operations
 	Host       *raftstore.Host
 	Flusher    *fsync.Flusher
 

@@ -44,7 +44,7 @@ func costOf(d *client.Delivery) int64 {
 	return cost + deliveryOverhead
 }
 
-// prefetch is the ownconsumer.Gate of a subscription. Its consumer calls it with a lock held that comes after consuming.mu,
+// prefetch is the gate of a subscription. Its consumer calls it with a lock held that comes after consuming.mu,
 // so the fields that change are atomic.
 type prefetch struct {
 	ch          *consuming

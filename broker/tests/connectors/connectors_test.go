@@ -10,9 +10,9 @@ import (
 	"testing"
 
 	"weida/broker"
-	"weida/broker/admin"
 	"weida/broker/api/status"
 	"weida/broker/control"
+	"weida/broker/nodecall"
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
 	"weida/fuzz/testbed/virtual"
@@ -172,7 +172,7 @@ func TestSourceKeepsItsProducerID(t *testing.T) {
 		id := fmt.Append(nil, "connector-", r.Any().Registry().Connectors[0].Metadata.UID)
 		if _, err := view.End(r.Ctx, uid, status.EndRequest{
 			Kind: status.Producers, ID: id,
-		}); admin.CodeOf(err) != wire.Unsafe {
+		}); nodecall.CodeOf(err) != wire.Unsafe {
 			t.Errorf("the deletion of the id: %v", err)
 		}
 		if ids, err := view.End(r.Ctx, uid, status.EndRequest{Kind: status.Producers}); err != nil || len(ids) > 0 {

@@ -435,7 +435,7 @@ func TestStartOpensNoMoreThanTheMemoryHolds(t *testing.T) {
 			if open := m.Queues.Len(); open > queues-100 { // 819, a third more, and one for each worker
 				t.Fatalf("%d replicas are open", open)
 			}
-			return m.Unopened() == 0
+			return m.Closed.Unopened() == 0
 		})
 	})
 }

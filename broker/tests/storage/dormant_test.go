@@ -316,7 +316,7 @@ func TestDamageWithdrawsTheSummary(t *testing.T) {
 		time.Sleep(15 * time.Second)
 		uid := c.Queue("q").Metadata.UID
 		hasTail := func() bool {
-			summaries, err := (&dormant.File{Dir: rig.PartsOf(c.Nodes[1]).Cluster.Summaries.Dir}).Load()
+			summaries, err := (&dormant.File{Dir: rig.PartsOf(c.Nodes[1]).Cluster.Closed.Summaries.Dir}).Load()
 			c.Check(err)
 			return summaries[uid].Tail != nil
 		}

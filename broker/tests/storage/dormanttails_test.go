@@ -157,11 +157,11 @@ func TestUnreadTailsAreReported(t *testing.T) {
 			testhook.Of(&c.Configs[1]).TrustFrom = trustFrom
 			c.Start(1)
 			node := rig.PartsOf(c.Nodes[1]).Cluster
-			closed, unread := node.Dormant(uid) != nil, node.Unchecked() > 0
+			closed, unread := node.Dormant(uid) != nil, node.Closed.Unchecked() > 0
 			if closed != unread || unread != (trustFrom == 1) {
 				t.Errorf("after the start, the replica is dormant: %v; logs are unread: %v", closed, unread)
 			}
-			c.Until("all logs are read", func() bool { return node.Unchecked() == 0 })
+			c.Until("all logs are read", func() bool { return node.Closed.Unchecked() == 0 })
 			c.awaitHealthy()
 			c.wantBodies("q", "the first of q")
 		})

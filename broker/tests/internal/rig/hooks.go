@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"weida/broker"
+	"weida/broker/admin"
 	"weida/broker/control"
 	"weida/broker/endpoint/peer"
 	"weida/broker/internal/nodeparts"
@@ -59,7 +60,7 @@ func ReplicaOf(n *broker.Node, name string) *engine.Queue {
 }
 
 // ViewOf returns what a node's admin API calls.
-func ViewOf(n *broker.Node) *operations.Node { return nodeparts.Of(n).Operations }
+func ViewOf(n *broker.Node) *admin.Operations { return nodeparts.Of(n).Operations }
 
 // LinksOf returns the state of a node's links.
 func LinksOf(n *broker.Node) []peer.Stats { return nodeparts.Of(n).Cluster.Peers.Links().Stats() }
