@@ -111,7 +111,9 @@ func (l ledQueue) findConsumer(r *closeConsumerRequest) (_ engine.Use, leases *q
 		if !named || u.Session == 0 && u.Unsettled == 0 || r.From != "" && u.From != r.From {
 			continue
 		}
-		if found, leases = append(found, u), own; u.ID == r.Holder {
+		found = append(found, u)
+		leases = own
+		if u.ID == r.Holder {
 			return u, leases, nil
 		}
 	}
