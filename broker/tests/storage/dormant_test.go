@@ -120,7 +120,7 @@ func TestIdleQueuesStayClosedUntilAClientComes(t *testing.T) {
 			t.Errorf("the polled counts are %v", counts)
 		}
 		polled, err := rig.ViewOf(c.Nodes[last]).QueueCounts(c.Ctx, c.Queue("q").Metadata.UID)
-		if err != nil || polled.Ready != 1 || polled.Earlier == nil {
+		if err != nil || polled.Ready != 1 || !polled.Dormant {
 			t.Errorf("the polled counts of one queue are %+v, %v", polled, err)
 		}
 		if used := c.Nodes[last].Registry().Quotas[0].Status.Used.Bytes; used == 0 {
