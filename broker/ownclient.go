@@ -2,7 +2,6 @@ package broker
 
 import (
 	"context"
-	"time"
 
 	"weida/broker/access"
 	"weida/broker/client"
@@ -63,7 +62,7 @@ func (n *Node) newGateway() *gateway.Gateway {
 func (n *Node) newRouter(dir datadir.Dir) (*exchange.Router, *exchange.Peers) {
 	m := n.cluster
 	return exchange.NewWithPeers(exchange.Options{
-		Node: n.Fingerprint(), Fingerprint: n.Fingerprint().String(), Down: n.isDown, Now: n.earliestTime, Dir: dir,
+		Node: n.Fingerprint(), Fingerprint: n.Fingerprint().String(), Down: n.isDown, Dir: dir,
 		AwaitQueue: m.Registry.AwaitQueue, OwnUIDs: m.Registry.OwnUIDs,
 		Dial:         func(ctx context.Context) (*client.Client, error) { return n.dialAs(ctx, access.ExchangeKey) },
 		ReportMissed: func(ctx context.Context, uid uint64) bool { return n.listeners.ReportMissedCopy(ctx, uid) },
@@ -79,10 +78,4 @@ func (n *Node) isDown(fingerprint string) bool {
 	peers := n.cluster.Peers
 	key, err := endpoint.ParseFingerprint(fingerprint)
 	return err == nil && peers != nil && peers.Lost(key)
-}
-
-// earliestTime returns the lower bound of the cluster's time of day.
-func (n *Node) earliestTime() time.Time {
-	now, _ := n.cluster.Clocks.Earliest()
-	return now
 }

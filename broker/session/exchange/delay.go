@@ -1,7 +1,6 @@
 package exchange
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -16,7 +15,7 @@ import (
 )
 
 // A message that asks a delayed exchange for a delay is scheduled in the queue of that exchange, whose mover routes it
-// when it is due. Below feature.DelayQueues it is routed at once, and each copy is scheduled in its own queue.
+// when it is due.
 
 // delayQueuePoll is the time between two looks for the queue of a new delayed exchange.
 const delayQueuePoll = 2 * time.Millisecond
@@ -24,8 +23,8 @@ const delayQueuePoll = 2 * time.Millisecond
 // delay is what differs in the copies that have passed a delayed exchange. It is zero if none does.
 type delay struct {
 	headers wire.Headers
-	length  time.Duration // 0 if the headers name a later time of day
-	routed  []uint64      // the uids of the delay queues whose copies get schedule.MarkRouted
+	length  time.Duration
+	routed  []uint64 // the uids of the delay queues whose copies get schedule.MarkRouted
 }
 
 // asksDelay reports whether a delayed exchange holds the message. readDelay refuses one with an invalid delay.
@@ -88,7 +87,7 @@ func (p *Publisher) checkBehindDelays(m *Message, size uint64) *wire.Error {
 // readDelay sets m.delay if the message has passed a delayed exchange and asks it for a delay. The code of a refusal is
 // wire.OutOfRange.
 func (m *Message) readDelay() *wire.Error {
-	if !slices.ContainsFunc(m.queues, func(q *destination) bool { return q.delayed }) {
+	if !slices.ContainsFunc(m.queues, func(q *destination) bool { return q.holds }) {
 		return nil
 	}
 	length, err := properties.Delay(m.message.Headers)
@@ -98,19 +97,8 @@ func (m *Message) readDelay() *wire.Error {
 	if length == 0 {
 		return nil
 	}
-	for _, q := range m.queues {
-		if q.delayed && q.stream {
-			return &wire.Error{Code: wire.OutOfRange, Detail: fmt.Sprintf("A delayed exchange routes the message to the "+
-				"stream %q, which cannot delay it; bind a queue instead, or the stream to another exchange", q.name)}
-		}
-	}
 	m.delay = delay{headers: properties.Delayed(m.message.Headers, length), length: max(length, m.message.Delay)}
-	if m.mayBeHeld {
-		m.delay.headers = m.delay.headers.With(schedule.HeaderHeld, schedule.Held(m.message.Headers, m.message.TTL))
-	} else if at := schedule.In(m.message.Headers); schedule.Time(at) > m.router.o.Now().Add(m.delay.length).UnixMilli() {
-		m.delay.headers = m.delay.headers.With(schedule.Header, at)
-		m.delay.length = 0
-	}
+	m.delay.headers = m.delay.headers.With(schedule.HeaderHeld, schedule.Held(m.message.Headers, m.message.TTL))
 	for _, q := range m.queues {
 		if q.marksRoutes && m.numbered { // other publishers' messages are kept without a mark
 			due, _ := m.behindDelay(&m.router.finder, q)
@@ -124,7 +112,7 @@ func (m *Message) readDelay() *wire.Error {
 
 // apply changes the copy for a queue.
 func (d *delay) apply(to *destination, m *client.Message) {
-	if to.delayed && d.headers != nil {
+	if to.holds && d.headers != nil {
 		m.Headers = d.headers
 		m.Delay = d.length
 	}

@@ -2,7 +2,6 @@ package exchange
 
 import (
 	"fmt"
-	"time"
 
 	"weida/broker/control"
 	"weida/broker/control/feature"
@@ -66,7 +65,7 @@ func (m *Message) readable() routing.Message {
 		Key: m.keys.First, FurtherKeys: m.keys.Further, Header: table.Lookup, HeaderType: table.Type,
 		HeaderBytes: table.Bytes(), Deferral: &m.deferral, Absent: m.avoids,
 	}
-	if m.mayBeHeld {
+	if !m.asIfDue {
 		read.AsksDelay = m.asksDelay
 	}
 	return read
@@ -81,7 +80,6 @@ func (f *finder) route(s *control.State, routed *Message) ([]*destination, *wire
 		return nil, &wire.Error{Code: wire.NotAllowed, Detail: fmt.Sprintf(
 			"The exchange %.80q is internal, so only other exchanges and dead letters reach it", name)}
 	}
-	routed.mayBeHeld = s.ClusterVersion() >= feature.DelayQueues && !routed.passesDelays && !routed.asIfDue
 	m := routed.readable()
 	var err error
 	switch f.routed, err = routes.RouteMessage(f.routed[:0], exchange, &m); {
@@ -117,13 +115,7 @@ func (f *finder) destination(s *control.State, t routing.Target) *destination {
 	d := newDestination(s, &q)
 	d.holds = t.Holds
 	d.marksRoutes = t.Holds && s.ClusterVersion() >= feature.RoutedDelays
-	d.delayed = t.Holds || t.Delayed
 	d.hashed = t.Hashed
-	d.predatesDelayQueues = control.PredatesDelayQueues(s, q.Metadata.UID)
-	d.keyWindow = time.Duration(q.Spec.Deduplication.WithDefaults().Window)
-	if exchange, _ := control.RoutesOf(s).Exchange(t.Name); t.Holds && control.PredatesDelayQueues(s, exchange) {
-		d.upgraded = time.UnixMilli(q.Metadata.CreationTimestamp)
-	}
 	f.byWay[t] = d
 	return d
 }
@@ -151,19 +143,12 @@ type destination struct {
 	messageMax  uint64 // 0 if only the nodes limit a body
 	zeroLimit   bool   // its maximum length or its time to live is 0
 	restoring   bool   // it takes no copies until a restore has loaded it
-	stream      bool
 	lasting     bool   // it is not exclusive or auto-delete, and does not expire
 	holds       bool   // it is the queue of a delayed exchange
 	marksRoutes bool   // it holds, and all nodes can read schedule.MarkRouted
 	hashed      bool   // the messages that have this destination have passed a hash
 	ownerless   bool   // it gets its copies, and does not count as a route
-	delayed     bool   // the messages that have this destination have passed a delayed exchange
 	exclusiveTo string // the fingerprint of the node of an exclusive queue; otherwise ""
-
-	// These are for retry.go.
-	upgraded            time.Time // when the upgrade has given a delayed exchange this queue; otherwise zero
-	predatesDelayQueues bool
-	keyWindow           time.Duration
 }
 
 func newDestination(s *control.State, q *control.Queue) *destination {
@@ -175,7 +160,6 @@ func newDestination(s *control.State, q *control.Queue) *destination {
 	d := &destination{name: q.Metadata.Name, uid: q.Metadata.UID, offer: offer, messageMax: spec.Limits.MessageBytes}
 	d.zeroLimit = spec.Delivery.MaxLengthZero || spec.Delivery.MaxLengthBytesZero || spec.Delivery.TTLZero
 	d.restoring = spec.Restoring
-	d.stream = spec.Stream
 	d.lasting = spec.Lifetime == control.Lifetime{}
 	d.ownerless = control.RoutesOf(s).IsOwnerless(q.Metadata.UID)
 	if spec.IsExclusive() {

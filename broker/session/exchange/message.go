@@ -43,10 +43,8 @@ type Message struct {
 	// A message that is routed again has the queues that have ended, and all that it has had; see rehash.go.
 	former, served []*destination
 
-	passesDelays bool // it repeats a message that no delayed exchange has held; see retry.go
-	asIfDue      bool // it only finds the queues behind a delayed exchange; see behindDelay
-	mayBeHeld    bool // otherwise, the cluster has reached feature.DelayQueues
-	awaitsQueue  bool // a delayed exchange on its way has no queue yet
+	asIfDue     bool // it only finds the queues behind a delayed exchange; see behindDelay
+	awaitsQueue bool // a delayed exchange on its way has no queue yet
 
 	results []wire.Copy // by the index in queues
 	left    atomic.Int32
@@ -97,7 +95,7 @@ func (m *Message) unroutable() *wire.Error {
 // ImmediateQueues returns the uids of the queues that keep the message only if a consumer takes it at once.
 func (m *Message) ImmediateQueues() (uids []uint64) {
 	for _, q := range m.queues {
-		if (q.zeroLimit || m.message.TTL == time.Millisecond) && (!q.delayed || m.delay.headers == nil) {
+		if (q.zeroLimit || m.message.TTL == time.Millisecond) && (!q.holds || m.delay.headers == nil) {
 			uids = append(uids, q.uid)
 		}
 	}

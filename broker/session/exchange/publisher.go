@@ -28,8 +28,6 @@ type Publisher struct {
 	producer string // the id of the copies; "" if the client has none
 	finder   finder
 
-	nextSequences map[targetKey]uint64 // FoundCopy.Next of the queues that were asked
-
 	// The last argument and result of headersOf.
 	lastEncoded []byte
 	lastHeaders wire.Headers
@@ -37,7 +35,7 @@ type Publisher struct {
 
 // Open returns a publisher for a client that has the permission to publish on the exchange.
 func (r *Router) Open(ctx context.Context, open wire.OpenExchange, owner [32]byte) (*Publisher, *wire.Error) {
-	p := &Publisher{router: r, open: open, owner: owner, opened: time.Now(), nextSequences: make(map[targetKey]uint64)}
+	p := &Publisher{router: r, open: open, owner: owner, opened: time.Now()}
 	if r.o.Read(p.update); p.exchange != 0 {
 		return p, nil
 	}
@@ -91,9 +89,6 @@ func (p *Publisher) Route(f *wire.Publish) (*Message, *wire.Error) {
 	m.producer = p.producer
 	if f.Key != "" {
 		m.message.IdempotencyKey = copies.Key(p.exchange, p.owner, f.Key)
-	}
-	if refused := p.routeRetry(m); refused != nil {
-		return nil, refused
 	}
 	size := max(f.Length, uint64(len(f.Body)))
 	if refused := p.checkBehindDelays(m, size); refused != nil {

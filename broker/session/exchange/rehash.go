@@ -91,7 +91,7 @@ func (c messageCopy) routeAgain(awaited bool) bool {
 	m := &Message{
 		router: c.router, began: time.Now(), opened: c.opened, producer: c.producer, numbered: c.numbered,
 		message: c.message, exchange: c.exchange, keys: c.keys, former: append(slices.Clip(c.former), c.queue()),
-		served: slices.Concat(c.served, c.queues), passesDelays: c.passesDelays,
+		served: slices.Concat(c.served, c.queues),
 	}
 	m.route(func(s *control.State) { m.queues, _ = c.router.finder.route(s, m) }) // a refusal leaves no queues
 	m.queues = slices.DeleteFunc(m.queues, func(q *destination) bool {

@@ -35,8 +35,6 @@ type Options struct {
 	Dial func(context.Context) (*client.Client, error)
 	// Down reports whether another node, named by its fingerprint, is unreachable although most nodes are not.
 	Down func(fingerprint string) bool
-	// Now returns the time of day by the clocks of most nodes.
-	Now func() time.Time
 	// ReportMissed tells the node of the exclusive queue with a uid that it has missed a copy. It returns false if it
 	// has to be called again.
 	ReportMissed func(ctx context.Context, uid uint64) bool
@@ -49,8 +47,6 @@ type Options struct {
 	// by the delay of the network, and is early only for a second after a step of
 	// that node's clock.
 	OldestKept func(ctx context.Context, node, uid uint64) (time.Time, error)
-	// FindCopy asks the leader of the queue with a uid whether it has got the copy of a message.
-	FindCopy func(ctx context.Context, uid uint64, id CopyID) (FoundCopy, error)
 	// KeptMax limits the bytes of the copies that are confirmed while their exclusive queues are absent.
 	KeptMax int
 	// Node is the node's key. It is part of the producer id of a Sender.
