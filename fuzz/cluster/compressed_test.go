@@ -6,15 +6,15 @@ import (
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
-	"weida/workload/history"
-	"weida/workload/history/load"
+	"weida/workload/checker"
+	"weida/workload/checker/load"
 )
 
 // compressed returns the forms of a group's compressed bodies on the disks.
-func compressed(disks []disk, group uint64) (forms history.BodyForms) {
+func compressed(disks []disk, group uint64) (forms checker.BodyForms) {
 	for _, d := range disks {
 		for _, e := range d.groups[group] {
-			if end, ok := e.(*history.DumpEnd); ok {
+			if end, ok := e.(*checker.DumpEnd); ok {
 				forms.Add(end.Compressed...)
 			}
 		}
@@ -43,7 +43,7 @@ func (m *maintenance) checkCompression() {
 		codecs[m.record(q.name).uid] = q.spec.Compression
 	}
 	m.kill(m.nodes...)
-	disks := m.read(history.AtKill)
+	disks := m.read(checker.AtKill)
 	for uid, codec := range codecs {
 		forms := compressed(disks, uid)
 		if err := forms.Check(codec); err != nil {

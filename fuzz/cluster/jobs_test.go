@@ -21,7 +21,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/fuzz/testbed"
-	"weida/workload/history/load"
+	"weida/workload/checker/load"
 )
 
 // job is the body of a message whose handler takes a known time.

@@ -17,7 +17,7 @@ import (
 	"weida/fuzz/powercut"
 	"weida/fuzz/testbed"
 	"weida/fuzz/testbed/tier"
-	"weida/workload/history/load"
+	"weida/workload/checker/load"
 )
 
 var (

@@ -13,8 +13,8 @@ import (
 	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/fuzz/testbed/tier"
-	"weida/workload/history"
-	"weida/workload/history/load"
+	"weida/workload/checker"
+	"weida/workload/checker/load"
 )
 
 // With one of three nodes dead, a publish that asks for three replicas is committed below request, and one that asks
@@ -78,7 +78,7 @@ func TestDisksAreCounted(t *testing.T) {
 	}
 	r.stop(r.others(dead)...)
 	r.checkDisks(l)
-	all := r.read(history.AtStop)
+	all := r.read(checker.AtStop)
 	if k := all[slices.Index(r.nodes, dead)].offsets(l.uid); len(k) > 0 {
 		t.Fatalf("the node that was dead holds %+v", k)
 	}

@@ -10,7 +10,7 @@ import (
 	"weida/broker/api/status"
 	"weida/broker/wire"
 	"weida/fuzz/testbed/tier"
-	"weida/workload/history"
+	"weida/workload/checker"
 )
 
 // Two nodes are paused while the third loses power and restarts. Then one is paused while another loses power. This
@@ -39,7 +39,7 @@ func TestPausedAndCut(t *testing.T) {
 		for _, p := range paused {
 			r.must(p.Freeze())
 		}
-		done := l.Fault(history.PowerCut, fmt.Sprint(len(paused), " are paused"), x.Name)
+		done := l.Fault(checker.PowerCut, fmt.Sprint(len(paused), " are paused"), x.Name)
 		r.cut(rng, anyKeep(rng), x)
 		done()
 		if len(paused) == 2 {
@@ -61,11 +61,11 @@ func TestPausedAndCut(t *testing.T) {
 	l.Note(r.peek(r.client(), l))
 	r.stop(r.nodes...)
 	r.checkDisks(l)
-	var report *history.Report
-	l.WithChecker(func(c *history.Checker) { report = c.Finish() })
+	var report *checker.Report
+	l.WithChecker(func(c *checker.Checker) { report = c.Finish() })
 	t.Log("\n" + report.Table())
 	l.report()
-	if report.Rules[history.Held].Judged == 0 || report.Rules[history.Agreement].Judged == 0 {
+	if report.Rules[checker.Held].Judged == 0 || report.Rules[checker.Agreement].Judged == 0 {
 		t.Error("nothing was compared")
 	}
 }

@@ -20,7 +20,7 @@ import (
 	"weida/fuzz/testbed"
 	"weida/fuzz/testbed/testseed"
 	"weida/fuzz/testbed/tier"
-	"weida/workload/history"
+	"weida/workload/checker"
 )
 
 // needPowerCuts skips a test unless power cuts are possible.
@@ -251,7 +251,7 @@ func (c *cuts) cutAndRecover() (short []string, err error) {
 	loss := r.cut(c.rng, c.keep, r.nodes...)
 	c.total.Unflushed, c.total.Kept = c.total.Unflushed+loss.Unflushed, c.total.Kept+loss.Kept
 	c.done++
-	c.disks, err = r.tryRead(history.AtPowerCut)
+	c.disks, err = r.tryRead(checker.AtPowerCut)
 	if err != nil {
 		return nil, err
 	}

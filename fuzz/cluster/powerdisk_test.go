@@ -12,7 +12,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/fuzz/testbed/tier"
-	"weida/workload/history"
+	"weida/workload/checker"
 )
 
 // awaitDiskState waits until the cluster reports a node's disk in a state.
@@ -83,7 +83,7 @@ func TestPowerFullLeader(t *testing.T) {
 func (r *rig) checkSameOffsets(group uint64) {
 	r.t.Helper()
 	var first map[uint64]bool
-	for i, d := range r.read(history.AtStop) {
+	for i, d := range r.read(checker.AtStop) {
 		k := d.offsets(group)
 		if i == 0 {
 			first = k

@@ -18,7 +18,7 @@ import (
 	"weida/fuzz/powercut"
 	"weida/fuzz/testbed"
 	"weida/fuzz/testbed/tier"
-	"weida/workload/history"
+	"weida/workload/checker"
 )
 
 const (
@@ -119,7 +119,7 @@ func (s *restCuts) once() {
 	c.Close()
 	s.done++
 	s.r.setLatency(0)
-	disks := r.read(history.AtPowerCut)
+	disks := r.read(checker.AtPowerCut)
 	var lost []string
 	for _, l := range s.queues {
 		lost = append(lost, l.underReplicated(disks)...)

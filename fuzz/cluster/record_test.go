@@ -9,14 +9,14 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/wire"
-	"weida/workload/history"
-	"weida/workload/history/load"
+	"weida/workload/checker"
+	"weida/workload/checker/load"
 )
 
 // recorder checks the events of one queue and counts the test's progress. A fault excuses
 // a loss only if the test records it. It is safe for concurrent use.
 type recorder struct {
-	*history.Recorder
+	*checker.Recorder
 	t     *testing.T
 	queue string
 	uid   uint64
@@ -43,7 +43,7 @@ func (r *rig) record(queue string) *recorder {
 		left: make(map[position]bool), changed: make(chan struct{}),
 	}
 	var err error
-	l.Recorder, err = history.NewRecorder("", "test", history.New(history.Options{LinearMax: -1}), l.observe)
+	l.Recorder, err = checker.NewRecorder("", "test", checker.New(checker.Options{LinearMax: -1}), l.observe)
 	r.must(err)
 	r.within(hang, "queue "+queue+" exists", func() error {
 		q, err := r.queue(queue)
@@ -55,33 +55,33 @@ func (r *rig) record(queue string) *recorder {
 	return l
 }
 
-func (l *recorder) id() history.Queue { return history.Queue{Name: l.queue, UID: l.uid} }
+func (l *recorder) id() checker.Queue { return checker.Queue{Name: l.queue, UID: l.uid} }
 
 // allowRewinds tells the checker that the queue has one replica and may lose power at any time. Such a queue delivers
 // messages before they are flushed.
 func (l *recorder) allowRewinds() {
 	l.rewinds = true
 	l.changing(1, control.Flushed)()
-	l.Fault(history.PowerCut, "", "n1")
+	l.Fault(checker.PowerCut, "", "n1")
 }
 
 // changing records that the queue's spec is about to be set, and returns the function that records the end.
 func (l *recorder) changing(replicas int, d control.Durability) (done func()) {
 	ref := l.Ref()
-	l.Note(&history.Change{Ref: ref, Name: l.queue, Do: history.Apply, Replicas: replicas, Durability: string(d)})
-	return func() { l.Note(&history.Changed{Ref: ref, Fate: history.Done, UID: l.uid}) }
+	l.Note(&checker.Change{Ref: ref, Name: l.queue, Do: checker.Apply, Replicas: replicas, Durability: string(d)})
+	return func() { l.Note(&checker.Changed{Ref: ref, Fate: checker.Done, UID: l.uid}) }
 }
 
-func (l *recorder) observe(line *history.Line) {
+func (l *recorder) observe(line *checker.Line) {
 	switch e := line.Event.(type) {
-	case *history.Answer:
+	case *checker.Answer:
 		if at := (position{e.Offset, e.Term}); e.Committed && !l.accepted[at] {
 			l.left[at] = true
 		}
-	case *history.Settle:
+	case *checker.Settle:
 		l.accepted[position{e.Offset, e.Term}] = true
 		delete(l.left, position{e.Offset, e.Term})
-	case *history.Audit:
+	case *checker.Audit:
 		if l.written { // the checker has just judged the difference
 			clear(l.left)
 			for _, m := range e.Messages {
@@ -100,7 +100,7 @@ func (l *recorder) wake() {
 
 // fail records an error, which check reports.
 func (l *recorder) fail(format string, args ...any) {
-	l.WithChecker(func(*history.Checker) {
+	l.WithChecker(func(*checker.Checker) {
 		l.errors = append(l.errors, fmt.Sprintf(format, args...))
 		l.wake()
 	})
@@ -110,7 +110,7 @@ func (l *recorder) fail(format string, args ...any) {
 func (l *recorder) next(producer string, size int, want wire.Want) *load.Message {
 	var seq uint64
 	if producer != "" {
-		l.WithChecker(func(*history.Checker) {
+		l.WithChecker(func(*checker.Checker) {
 			l.sequences[producer]++
 			seq = l.sequences[producer]
 		})
@@ -131,7 +131,7 @@ type tally struct {
 
 // watch returns the counts, and a channel that is closed when they may have changed.
 func (l *recorder) watch() (t tally, changed <-chan struct{}) {
-	l.WithChecker(func(c *history.Checker) {
+	l.WithChecker(func(c *checker.Checker) {
 		n := c.Counted()
 		t = tally{
 			sent: n.Published, answered: n.Confirmed + n.Below + n.Refused + n.Unknown, confirmed: n.Written + n.Flushed,
@@ -149,7 +149,7 @@ func (l *recorder) tally() tally {
 }
 
 // check records an audit and fails the test for every problem so far.
-func (l *recorder) check(audit *history.Audit) tally {
+func (l *recorder) check(audit *checker.Audit) tally {
 	l.t.Helper()
 	l.Note(audit)
 	l.report()
@@ -159,7 +159,7 @@ func (l *recorder) check(audit *history.Audit) tally {
 // report fails the test for every error and violation so far.
 func (l *recorder) report() {
 	l.t.Helper()
-	l.WithChecker(func(c *history.Checker) {
+	l.WithChecker(func(c *checker.Checker) {
 		for _, text := range l.errors[:min(len(l.errors), 10)] {
 			l.t.Errorf("queue %s: %s", l.queue, text)
 		}

@@ -18,7 +18,7 @@ import (
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/fuzz/testbed/tier"
-	"weida/workload/history"
+	"weida/workload/checker"
 )
 
 // pubProcess is one `weida pub` with the producer id svc. It publishes the lines that the test feeds it.
@@ -106,9 +106,9 @@ func (p *pubProcess) wait(t *testing.T) bool {
 
 // checkShared holds the answers against the queue: each ok is a stored message of its own, and only indeterminate
 // messages may account for the rest.
-func checkShared(t *testing.T, queue string, processes []*pubProcess, audit *history.Audit) {
+func checkShared(t *testing.T, queue string, processes []*pubProcess, audit *checker.Audit) {
 	t.Helper()
-	stored := make(map[uint64]history.Message)
+	stored := make(map[uint64]checker.Message)
 	for _, s := range audit.Messages {
 		stored[s.Offset] = s.Message
 	}
@@ -122,7 +122,7 @@ func checkShared(t *testing.T, queue string, processes []*pubProcess, audit *his
 				continue
 			}
 			m := stored[a.Offset]
-			if confirmed[a.Offset] || m.Seq != a.Seq || m.Digest != history.DigestOf([]byte(p.bodies[i])) {
+			if confirmed[a.Offset] || m.Seq != a.Seq || m.Digest != checker.DigestOf([]byte(p.bodies[i])) {
 				wrong++
 			}
 			confirmed[a.Offset] = true

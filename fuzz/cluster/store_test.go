@@ -24,7 +24,7 @@ import (
 	"weida/fuzz/testbed"
 	"weida/fuzz/testbed/tier"
 	"weida/segment"
-	"weida/workload/history/load"
+	"weida/workload/checker/load"
 )
 
 // publishCopies publishes n copies of a body and waits until each is flushed on the given number of replicas.

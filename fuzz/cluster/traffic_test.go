@@ -14,8 +14,8 @@ import (
 	"weida/broker/client"
 	"weida/broker/wire"
 	"weida/fuzz/testbed"
-	"weida/workload/history"
-	"weida/workload/history/load"
+	"weida/workload/checker"
+	"weida/workload/checker/load"
 )
 
 // producer publishes with a producer id. Every message must end as ok, whatever happens to the nodes.
@@ -194,7 +194,7 @@ func (r *rig) await(l *recorder, what string, so func(tally) bool) {
 }
 
 // peek returns an audit of the queue.
-func (r *rig) peek(c *client.Client, l *recorder) (audit *history.Audit) {
+func (r *rig) peek(c *client.Client, l *recorder) (audit *checker.Audit) {
 	r.t.Helper()
 	r.within(hang, "queue "+l.queue+" can be looked at", func() (err error) {
 		audit, err = load.Peek(r.ctx, c, l.id())

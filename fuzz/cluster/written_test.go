@@ -13,7 +13,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/fuzz/testbed/tier"
-	"weida/workload/history"
+	"weida/workload/checker"
 )
 
 // One node at a time loses power under load, a queue's leader and a follower in turn. The node recovers its written
@@ -28,7 +28,7 @@ func TestPowerOfOneNodeWritten(t *testing.T) {
 				x = w.others(x)[w.rng.IntN(2)]
 			}
 			w.busy()
-			w.cycle(history.PowerCut, x)
+			w.cycle(checker.PowerCut, x)
 		}
 		if res := w.verify(); res.lost > 0 || res.events > 0 || res.recoveries == 0 {
 			w.t.Errorf("%+v, want recoveries without a loss or an event", res)
@@ -44,7 +44,7 @@ func TestPowerKeptAllKilledWritten(t *testing.T) {
 		w.load(control.Written)
 		for range kills {
 			w.busy()
-			w.cycle(history.Kill, w.nodes...)
+			w.cycle(checker.Kill, w.nodes...)
 		}
 		if res := w.verify(); res.lost > 0 || res.events > 0 || res.recoveries > 0 {
 			w.t.Errorf("%+v, want no loss, event or recovery", res)
@@ -61,7 +61,7 @@ func TestPowerOfAllNodesWritten(t *testing.T) {
 		// A blackout directly after a flush loses nothing, so a short run may need more.
 		for w.faults < blackouts || w.lostSoFar() == 0 && w.faults < blackouts+10 {
 			w.busy()
-			w.cycle(history.PowerCut, w.nodes...)
+			w.cycle(checker.PowerCut, w.nodes...)
 		}
 		if res := w.verify(); res.lost == 0 || res.events == 0 {
 			w.t.Errorf("%+v: without a loss and an event the test shows nothing", res)
@@ -96,9 +96,9 @@ func TestPowerWhileDurabilityChanges(t *testing.T) {
 				w.confirms(w.rng.IntN(10))
 			}
 			if w.rng.IntN(3) == 0 {
-				w.cycle(history.PowerCut, w.nodes[w.rng.IntN(3)])
+				w.cycle(checker.PowerCut, w.nodes[w.rng.IntN(3)])
 			} else {
-				w.cycle(history.PowerCut, w.nodes...)
+				w.cycle(checker.PowerCut, w.nodes...)
 			}
 		}
 		stop()
@@ -126,8 +126,8 @@ func TestPowerNeverReturnsToOneNode(t *testing.T) {
 	w.confirms(50)
 
 	gone := w.nodes[w.rng.IntN(3)]
-	done := w.fault(history.PowerCut, w.nodes...)
-	w.fault(history.DiskLost, gone)
+	done := w.fault(checker.PowerCut, w.nodes...)
+	w.fault(checker.DiskLost, gone)
 	w.cutPower(w.nodes...)
 	c.Close()
 	t.Logf("the producer has ended: %v", <-ended)
@@ -141,7 +141,7 @@ func TestPowerNeverReturnsToOneNode(t *testing.T) {
 		return err
 	})
 	w.within(hang, "quorum recover succeeds", func() error { return w.command("quorum", "recover", l.queue, "--yes") })
-	l.Note(&history.Lost{Queue: l.id(), From: w.stored(l.queue), To: math.MaxUint64}) // the operator has accepted that
+	l.Note(&checker.Lost{Queue: l.id(), From: w.stored(l.queue), To: math.MaxUint64}) // the operator has accepted that
 	done()
 	(&producer{r: w.rig, l: l, id: "after", want: wire.Stored(wire.Written), size: 100, most: 100}).run(w.ctx)
 	w.finish(l)

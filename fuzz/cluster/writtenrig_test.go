@@ -17,8 +17,8 @@ import (
 	"weida/fuzz/testbed"
 	"weida/fuzz/testbed/tier"
 	"weida/segment"
-	"weida/workload/history"
-	"weida/workload/history/load"
+	"weida/workload/checker"
+	"weida/workload/checker/load"
 )
 
 // recoveryLine is in the log of a node that has started with recovering replicas.
@@ -126,7 +126,7 @@ func (w *writtenLoad) confirms(n int) {
 }
 
 // fault records the start of a fault in every queue's history, and returns the function that records its end.
-func (w *writtenLoad) fault(kind history.FaultKind, list ...*node) (done func()) {
+func (w *writtenLoad) fault(kind checker.FaultKind, list ...*node) (done func()) {
 	var names []string
 	for _, x := range list {
 		names = append(names, x.Name)
@@ -138,7 +138,7 @@ func (w *writtenLoad) fault(kind history.FaultKind, list ...*node) (done func())
 	return func() {
 		for i, l := range w.queues {
 			ends[i]()
-			l.Note(&history.Recovered{})
+			l.Note(&checker.Recovered{})
 		}
 	}
 }
@@ -162,10 +162,10 @@ func (w *writtenLoad) cutPower(list ...*node) {
 }
 
 // cycle ends some nodes under load, starts them, and waits until all replicas have recovered and every queue confirms.
-func (w *writtenLoad) cycle(kind history.FaultKind, list ...*node) {
+func (w *writtenLoad) cycle(kind checker.FaultKind, list ...*node) {
 	w.t.Helper()
 	done := w.fault(kind, list...)
-	if w.faults++; kind == history.PowerCut {
+	if w.faults++; kind == checker.PowerCut {
 		w.cutPower(list...)
 	} else {
 		w.killAtOnce(list...)
@@ -253,7 +253,7 @@ func (w *writtenLoad) verify() (res writtenResult) {
 		res.confirmed, res.lost = res.confirmed+c.confirmed, res.lost+c.lost
 	}
 	w.rig.stop(w.nodes...)
-	disks := w.read(history.AtStop)
+	disks := w.read(checker.AtStop)
 	for _, l := range w.queues {
 		l.underReplicated(disks)
 		l.report()

@@ -14,7 +14,7 @@ import (
 	"weida/broker/client"
 	"weida/broker/wire"
 	"weida/fuzz/testbed"
-	"weida/workload/history/load"
+	"weida/workload/checker/load"
 )
 
 // application is what the AMQP loads have in common: their connections and their goroutines.

@@ -10,7 +10,7 @@ import (
 
 	"weida/broker/cluster/dormant"
 	"weida/fuzz/testbed"
-	"weida/workload/history/load"
+	"weida/workload/checker/load"
 )
 
 // This file has the queues that are used only now and then, so that their replicas close and open under the faults.

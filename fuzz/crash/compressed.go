@@ -8,8 +8,8 @@ import (
 	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/internal/host/wait"
-	"weida/workload/history"
-	"weida/workload/history/load"
+	"weida/workload/checker"
+	"weida/workload/checker/load"
 )
 
 // codecs are those of the compressed slots, by their number modulo 20. Each codec has a steady, a moved, a recreated
@@ -38,14 +38,14 @@ func (e *drainer) leaveSamples(ctx context.Context) error {
 }
 
 // checkCompression checks that the dumps show the samples of each queue as compressed. It returns the number of queues.
-func (r *run) checkCompression(dumps []history.Event) (checked int) {
+func (r *run) checkCompression(dumps []checker.Event) (checked int) {
 	for _, s := range r.slots {
 		if !s.sampled {
 			continue
 		}
-		var forms history.BodyForms
+		var forms checker.BodyForms
 		for _, e := range dumps {
-			if end, ok := e.(*history.DumpEnd); ok && end.Group == s.last {
+			if end, ok := e.(*checker.DumpEnd); ok && end.Group == s.last {
 				forms.Add(end.Compressed...)
 			}
 		}

@@ -8,7 +8,7 @@ import (
 	"weida/fuzz/powercut"
 	"weida/fuzz/testbed/testseed"
 	"weida/fuzz/testbed/tier"
-	"weida/workload/history"
+	"weida/workload/checker"
 	"weida/workload/verdict"
 )
 
@@ -32,7 +32,7 @@ func TestLyingDisksAreFound(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Logf("\n%s", res.table())
-	if res.report.Rules[history.Loss].Broken == 0 {
+	if res.report.Rules[checker.Loss].Broken == 0 {
 		t.Fatal("all disks forgot what they had confirmed, and nothing is missing")
 	}
 }
@@ -41,7 +41,7 @@ func TestRunThatLeavesOutItsFaultsIsInconclusive(t *testing.T) {
 	loaded := func(o options, faults int) *result {
 		o.possible(io.Discard)
 		r := &run{o: o, bars: make([]*bar, faults)}
-		return &result{run: r, report: new(history.Report), counts: history.Counted{Flushed: 1}}
+		return &result{run: r, report: new(checker.Report), counts: checker.Counted{Flushed: 1}}
 	}
 	for name, c := range map[string]struct {
 		*result

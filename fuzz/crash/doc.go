@@ -172,7 +172,7 @@
 //
 // The first table of the report has the counts taken during the run: acknowledgements, deliveries, faults and leader
 // changes. With --jobs, a table of their paths follows. The last has the result of the history checker: how often each
-// rule (workload/history/rules.go) was checked and violated.
+// rule (workload/checker/rules.go) was checked and violated.
 //
 //   - acknowledged: Answers to a commit, including those below the requested evidence.
 //   - confirmed: Publishes that got the requested evidence. This includes accepted, which needs no commit.

@@ -15,8 +15,8 @@ import (
 	"weida/broker/wire"
 	"weida/fuzz/testbed"
 	"weida/internal/host/wait"
-	"weida/workload/history"
-	"weida/workload/history/load"
+	"weida/workload/checker"
+	"weida/workload/checker/load"
 )
 
 // recover ends every fault, starts every node, and waits until each is ready or has failed to start.
@@ -105,7 +105,7 @@ func (r *run) drainAll(ctx context.Context) {
 type drainer struct {
 	*operator
 	slot *slot
-	q    history.Queue
+	q    checker.Queue
 }
 
 func (e *drainer) run(ctx context.Context, retries *sync.WaitGroup) error {
@@ -210,7 +210,7 @@ func (r *run) healthy(ctx context.Context) []string {
 	ctx, cancel := context.WithTimeout(ctx, r.o.heal)
 	defer cancel()
 	rng := rand.New(rand.NewPCG(r.o.seed, 4))
-	h := &history.Health{Wrong: []string{"no node answered"}}
+	h := &checker.Health{Wrong: []string{"no node answered"}}
 	for ctx.Err() == nil {
 		if api := r.anyone(rng); api != nil {
 			s, err := api.Cluster(ctx)

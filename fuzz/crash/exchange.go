@@ -14,8 +14,8 @@ import (
 	"weida/broker/wire"
 	"weida/fuzz/testbed"
 	"weida/internal/host/wait"
-	"weida/workload/history"
-	"weida/workload/history/load"
+	"weida/workload/checker"
+	"weida/workload/checker/load"
 )
 
 const (
@@ -182,7 +182,7 @@ func (x *exchanges) change(ctx context.Context, g *operator, list []control.Bind
 	h := x.r.history
 	var refs []uint64
 	for _, b := range effects {
-		e := &history.Bind{Ref: h.Ref(), Queue: b.slot.Current().Queue, RoutingKey: b.topic.key(), Remove: !b.bound}
+		e := &checker.Bind{Ref: h.Ref(), Queue: b.slot.Current().Queue, RoutingKey: b.topic.key(), Remove: !b.bound}
 		h.Note(e)
 		refs = append(refs, e.Ref)
 	}
@@ -190,7 +190,7 @@ func (x *exchanges) change(ctx context.Context, g *operator, list []control.Bind
 		return doubt, err
 	}
 	for _, ref := range refs {
-		h.Note(&history.Bound{Ref: ref})
+		h.Note(&checker.Bound{Ref: ref})
 	}
 	return doubt, nil
 }

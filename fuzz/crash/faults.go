@@ -17,7 +17,7 @@ import (
 	"weida/broker/control"
 	"weida/fuzz/testbed"
 	"weida/internal/lists"
-	"weida/workload/history"
+	"weida/workload/checker"
 )
 
 // node is one node with its disk. Only the goroutine of the process lane uses the fields before mu.
@@ -80,7 +80,7 @@ func (r *run) play(ctx context.Context, list []fault, watch bool) error {
 		b := &bar{fault: f, began: r.now()}
 		r.faultBegan(b)
 		done := r.noteFault(f)
-		taken := history.Now()
+		taken := checker.Now()
 		if err := r.begin(b); err != nil {
 			return fmt.Errorf("begin %v: %w", f, err)
 		}
@@ -113,11 +113,11 @@ func (r *run) play(ctx context.Context, list []fault, watch bool) error {
 }
 
 // faultKinds are the history's names of faults.
-var faultKinds = map[kind]history.FaultKind{
-	kill: history.Kill, powerOff: history.PowerCut, restart: history.Restart, pause: history.Pause,
-	partition: history.Partition, diskfull: history.DiskFull, bitflip: history.DiskFault,
+var faultKinds = map[kind]checker.FaultKind{
+	kill: checker.Kill, powerOff: checker.PowerCut, restart: checker.Restart, pause: checker.Pause,
+	partition: checker.Partition, diskfull: checker.DiskFull, bitflip: checker.DiskFault,
 	// The real directory comes back, so these faults must lose nothing.
-	rollback: history.Kill, emptied: history.Kill, limits: history.Restart,
+	rollback: checker.Kill, emptied: checker.Kill, limits: checker.Restart,
 }
 
 // noteFault records the start of a fault, and returns the function that records its end.

@@ -18,7 +18,7 @@ import (
 	"weida/fuzz/internal/mutant"
 	"weida/fuzz/testbed"
 	"weida/internal/lists"
-	"weida/workload/history"
+	"weida/workload/checker"
 	"weida/workload/verdict"
 )
 
@@ -190,7 +190,7 @@ func (res *result) print(out io.Writer) {
 	for _, w := range res.lates {
 		fmt.Fprintf(out, "LATE %s\n", w)
 	}
-	for _, list := range [][]history.Violation{res.report.Safety, res.report.Liveness} {
+	for _, list := range [][]checker.Violation{res.report.Safety, res.report.Liveness} {
 		for i := range list[:min(len(list), shownMax)] {
 			fmt.Fprintf(out, "\n%s", list[i].Text(nil))
 		}

@@ -13,7 +13,7 @@ import (
 	"weida/broker/endpoint"
 	"weida/fuzz/testbed"
 	"weida/internal/host/wait"
-	"weida/workload/history"
+	"weida/workload/checker"
 )
 
 // operator creates, moves, deletes and recreates queues, and transfers leadership. With more than three nodes it
@@ -97,11 +97,11 @@ func (g *operator) live(ctx context.Context, name string) (*status.Live, error) 
 
 // changing records that a queue is about to be created, changed or deleted. It returns the function that records the
 // result.
-func (g *operator) changing(s *slot, do history.Do, spec control.QueueSpec) func(fate history.Fate, uid uint64) {
+func (g *operator) changing(s *slot, do checker.Do, spec control.QueueSpec) func(fate checker.Fate, uid uint64) {
 	h := g.r.history
 	ref := h.Ref()
-	h.Note(&history.Change{Ref: ref, Name: s.name, Do: do, Replicas: spec.Replicas, Durability: string(spec.Durability)})
-	return func(fate history.Fate, uid uint64) { h.Note(&history.Changed{Ref: ref, Fate: fate, UID: uid}) }
+	h.Note(&checker.Change{Ref: ref, Name: s.name, Do: do, Replicas: spec.Replicas, Durability: string(spec.Durability)})
+	return func(fate checker.Fate, uid uint64) { h.Note(&checker.Changed{Ref: ref, Fate: fate, UID: uid}) }
 }
 
 // apply applies a spec, and returns the queue's metadata after the change. A lagging node may still show older ones.
@@ -119,13 +119,13 @@ func (g *operator) apply(ctx context.Context, s *slot, spec control.QueueSpec) (
 // create creates a queue and waits until it is ready.
 func (g *operator) create(ctx context.Context, s *slot) error {
 	spec := g.r.spec(s, s.most, g.rng)
-	changed := g.changing(s, history.Apply, spec)
+	changed := g.changing(s, checker.Apply, spec)
 	made, err := g.apply(ctx, s, spec)
 	if err != nil {
-		changed(history.Unknown, 0)
+		changed(checker.Unknown, 0)
 		return fmt.Errorf("make queue %s: %w", s.name, err)
 	}
-	changed(history.Done, made.UID)
+	changed(checker.Done, made.UID)
 	err = wait.Poll(ctx, 100*time.Millisecond, func() error {
 		q, err := g.look(ctx, s.name)
 		if err == nil && (q.Metadata.UID != made.UID || q.Status.ObservedGeneration != q.Metadata.Generation ||
@@ -147,21 +147,21 @@ func (g *operator) recreate(ctx context.Context, s *slot) {
 	for s.Clear(); !s.Idle(); {
 		time.Sleep(10 * time.Millisecond)
 	}
-	changed := g.changing(s, history.Delete, control.QueueSpec{})
+	changed := g.changing(s, checker.Delete, control.QueueSpec{})
 	// The request is idempotent, and its answer says when the queue is gone.
 	for err := g.delete(ctx, s); !testbed.NotFound(err); err = g.delete(ctx, s) {
 		if err != nil && !testbed.Temporary(err) {
 			g.r.wrong("delete queue %s: %v", s.name, err)
 		}
 		if !testbed.Sleep(ctx, 100*time.Millisecond) {
-			changed(history.Unknown, 0)
+			changed(checker.Unknown, 0)
 			return
 		}
 	}
 	if s.deleted == s.last { // already recorded; this deletion removed a queue whose creation had no answer
-		changed(history.Refused, 0)
+		changed(checker.Refused, 0)
 	} else {
-		changed(history.Done, s.last)
+		changed(checker.Done, s.last)
 	}
 	s.deleted = s.last
 	if err := g.create(ctx, s); err != nil && ctx.Err() == nil {
@@ -187,14 +187,14 @@ func (g *operator) move(s *slot) {
 		counts = append(counts, 5)
 	}
 	spec := g.r.spec(s, counts[g.rng.IntN(len(counts))], g.rng)
-	changed := g.changing(s, history.Apply, spec)
+	changed := g.changing(s, checker.Apply, spec)
 	watcher := g.r.newOperator(g.rng.Uint64())
 	g.r.moves.Go(func() {
 		defer s.moving.Store(false)
 		if err := watcher.reshape(g.r.all, s, spec); err != nil {
-			changed(history.Unknown, q.UID)
+			changed(checker.Unknown, q.UID)
 		} else {
-			changed(history.Done, q.UID)
+			changed(checker.Done, q.UID)
 		}
 	})
 }

@@ -8,8 +8,8 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/wire"
-	"weida/workload/history"
-	"weida/workload/history/load"
+	"weida/workload/checker"
+	"weida/workload/checker/load"
 )
 
 // plan says what the operator does with the queues of one name.
@@ -19,7 +19,7 @@ const (
 	steady     plan = iota // it stays as it is
 	moved                  // its replicas are added, removed and moved
 	recreated              // it is deleted and made again
-	shortLived             // recreated after a few messages, so that rule history.Linear can be checked
+	shortLived             // recreated after a few messages, so that rule checker.Linear can be checked
 	switched               // its durability changes back and forth
 )
 
@@ -86,7 +86,7 @@ func (s *slot) assign(uid uint64, spec control.QueueSpec) {
 	if s.plan == shortLived {
 		limit = shortLivedMax
 	}
-	s.Assign(history.Queue{Name: s.name, UID: uid}, s.wants(), limit)
+	s.Assign(checker.Queue{Name: s.name, UID: uid}, s.wants(), limit)
 }
 
 // wants lists the evidence that the slot's queue can give at all times, each as often as its share of the messages.

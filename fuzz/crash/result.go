@@ -9,17 +9,17 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"weida/workload/history"
+	"weida/workload/checker"
 )
 
 // result is a run that has ended, with its outcome.
 type result struct {
 	*run
-	counts     history.Counted
+	counts     checker.Counted
 	compressed int           // queues whose disks were checked for compressed bodies
 	replays    int           // starts that found records in a redo file
 	healed     time.Duration // from the last fault until everything was drained
-	report     *history.Report
+	report     *checker.Report
 	amqpReport amqpReport
 	unhealthy  []string // problems that the cluster reported at the end, excused by a flipped bit
 }
@@ -37,7 +37,7 @@ func (r *run) finish() (*result, error) {
 	r.recover()
 	res := &result{run: r}
 	if r.o.broken == "" || r.noticed == 0 { // otherwise the expected violation was already found
-		r.history.Note(&history.Healed{})
+		r.history.Note(&checker.Healed{})
 		r.drainAll(context.Background())
 		res.unhealthy = r.healthy(context.Background())
 	} else {
@@ -68,12 +68,12 @@ func (r *run) finish() (*result, error) {
 		r.wrong("%v", err)
 	}
 	res.replays = r.checkRedo()
-	res.compressed = r.checkCompression(r.dumpDisks(history.AtStop, history.Now()))
+	res.compressed = r.checkCompression(r.dumpDisks(checker.AtStop, checker.Now()))
 	if err := r.history.Flush(); err != nil {
 		return nil, err
 	}
 	res.counts = r.history.Counted()
-	r.history.WithChecker(func(c *history.Checker) { res.report = c.Finish() })
+	r.history.WithChecker(func(c *checker.Checker) { res.report = c.Finish() })
 	if r.noticed == 0 {
 		r.noticed = r.now() // only the end showed it, if anything did
 	}

@@ -17,8 +17,8 @@ import (
 	"weida/broker/api/adminclient"
 	"weida/broker/client"
 	"weida/fuzz/testbed"
-	"weida/workload/history"
-	"weida/workload/history/load"
+	"weida/workload/checker"
+	"weida/workload/checker/load"
 )
 
 // options configure a run. Their flags are in main.go.
@@ -53,12 +53,12 @@ type run struct {
 	net     *network // nil where there are no partitions
 	closing bool     // the nodes close the replicas of unused queues
 	fragile int      // the only node whose files are damaged
-	history *history.Recorder
+	history *checker.Recorder
 	slots   []*slot
 	began   time.Time
 	changes atomic.Int64            // made by the operator
 	cuts    atomic.Int64            // power cuts that have ended
-	looked  map[history.DumpAt]bool // kinds of dump already taken; used by the process lane
+	looked  map[checker.DumpAt]bool // kinds of dump already taken; used by the process lane
 	moves   sync.WaitGroup          // replica moves in progress
 	all     context.Context         // ends when the run gives up waiting
 	over    context.CancelFunc
@@ -98,7 +98,7 @@ const (
 
 // attackAll performs a whole run. An error means that the run could not be completed.
 func attackAll(ctx context.Context, o options) (res *result, err error) {
-	r := &run{o: o, begun: make(map[kind]int), looked: make(map[history.DumpAt]bool)}
+	r := &run{o: o, begun: make(map[kind]int), looked: make(map[checker.DumpAt]bool)}
 	r.all, r.over = context.WithCancel(context.Background())
 	if r.dir, err = o.directory(); err != nil {
 		return nil, err
@@ -119,8 +119,8 @@ func attackAll(ctx context.Context, o options) (res *result, err error) {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, r.cleanUp(err == nil && !res.failed())) }()
-	checker := history.New(history.Options{HealMax: o.heal, LinearMax: linearMax, LinearTime: linearTime, Pictures: r.dir})
-	if r.history, err = history.NewRecorder(filepath.Join(r.dir, "history"), "run", checker, nil); err != nil {
+	judge := checker.New(checker.Options{HealMax: o.heal, LinearMax: linearMax, LinearTime: linearTime, Pictures: r.dir})
+	if r.history, err = checker.NewRecorder(filepath.Join(r.dir, "history"), "run", judge, nil); err != nil {
 		return nil, err
 	}
 	if err := r.build(); err != nil {

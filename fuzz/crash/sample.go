@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"weida/broker/api/status"
-	"weida/workload/history"
+	"weida/workload/checker"
 )
 
 // sample is the cumulative counts at one time.
@@ -20,7 +20,7 @@ type sample struct {
 }
 
 // acknowledged returns the number of sends that were committed.
-func acknowledged(c history.Counted) int { return c.Written + c.Flushed }
+func acknowledged(c checker.Counted) int { return c.Written + c.Flushed }
 
 // change is a leader change of one group.
 type change struct {
@@ -95,7 +95,7 @@ func (r *run) leaders(ctx context.Context, rng *rand.Rand, was map[string]string
 const progressEvery = 10 * time.Second
 
 // progress prints the progress line and returns the number of violations.
-func (r *run) progress(c history.Counted) (bad int) {
+func (r *run) progress(c checker.Counted) (bad int) {
 	bad = r.history.Broken()
 	r.mu.Lock()
 	bad += len(r.problems)

@@ -9,8 +9,8 @@ import (
 	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/fuzz/testbed"
-	"weida/workload/history"
-	"weida/workload/history/load"
+	"weida/workload/checker"
+	"weida/workload/checker/load"
 )
 
 // withWritten reports whether a run has written queues. After a power cut a written queue waits for a damaged replica
@@ -37,15 +37,15 @@ func (s *slot) persistence() wire.Persistence {
 func (g *operator) switchDurability(ctx context.Context, s *slot) {
 	spec := s.spec
 	spec.Durability = []control.Durability{control.Written, control.Flushed}[g.rng.IntN(2)]
-	changed := g.changing(s, history.Apply, spec)
+	changed := g.changing(s, checker.Apply, spec)
 	err := g.ask(ctx, func(ctx context.Context, api *adminclient.Client) error {
 		_, err := api.ApplyQueue(adminclient.WithConsent(ctx), s.name, spec)
 		return err
 	})
 	if g.count(err) {
-		changed(history.Done, s.last)
+		changed(checker.Done, s.last)
 	} else {
-		changed(history.Unknown, 0)
+		changed(checker.Unknown, 0)
 	}
 }
 
@@ -79,6 +79,6 @@ func (r *run) noteRecovered(ended int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if ended > 0 && ended == int64(r.begun[powerOff]) {
-		r.history.Note(&history.Recovered{})
+		r.history.Note(&checker.Recovered{})
 	}
 }

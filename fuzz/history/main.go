@@ -5,7 +5,7 @@
 //
 // It prints how often each rule was checked and violated, which messages are lost, and every violation with the lines
 // that show it. The verdict is inconclusive if a history cannot be read or has no message. The rules are in
-// workload/history/rules.go.
+// workload/checker/rules.go.
 package main
 
 import (
@@ -16,12 +16,12 @@ import (
 	"os"
 	"time"
 
-	"weida/workload/history"
+	"weida/workload/checker"
 	"weida/workload/verdict"
 )
 
 func main() {
-	var o history.Options
+	var o checker.Options
 	flag.DurationVar(&o.HealMax, "heal", 2*time.Minute, "time within which service must resume after the last fault")
 	flag.IntVar(&o.LinearMax, "linear", 300, "check linearizability for queues with at most this many operations")
 	flag.StringVar(&o.Pictures, "pictures", "", "directory for diagrams of histories that are not linearizable")
@@ -49,13 +49,13 @@ func main() {
 var errBroken = errors.New("history: a rule is violated")
 
 // check prints the report of one history. It returns errBroken if a rule is violated.
-func check(w io.Writer, dir string, o history.Options) error {
-	r, files, err := history.Check(dir, o)
+func check(w io.Writer, dir string, o checker.Options) error {
+	r, files, err := checker.Check(dir, o)
 	if err != nil {
 		return err
 	}
 	fmt.Fprintf(w, "%s\n%s", dir, r.Table())
-	for _, list := range [][]history.Violation{r.Safety, r.Liveness} {
+	for _, list := range [][]checker.Violation{r.Safety, r.Liveness} {
 		for i := range list {
 			fmt.Fprint(w, "\n"+list[i].Text(files))
 		}

@@ -7,34 +7,34 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/wire"
-	"weida/workload/history"
+	"weida/workload/checker"
 )
 
 // A stored history is checked, and a violation is printed with the lines that show it.
 func TestCheck(t *testing.T) {
 	dir := t.TempDir()
-	w, err := history.NewRecorder(dir, "p", nil, nil)
+	w, err := checker.NewRecorder(dir, "p", nil, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	q := history.Queue{Name: "q", UID: 7}
-	m := history.Message{Producer: "p", Seq: 1, Digest: history.DigestOf(nil)}
-	e := history.Of(wire.Stored(wire.Flushed))
-	w.Note(&history.Publish{Ref: w.Ref(), Queue: q, Message: m, Want: e})
-	w.Note(&history.Answer{Ref: 1, Outcome: client.OK, Evidence: e, Committed: true, Term: 1})
+	q := checker.Queue{Name: "q", UID: 7}
+	m := checker.Message{Producer: "p", Seq: 1, Digest: checker.DigestOf(nil)}
+	e := checker.Of(wire.Stored(wire.Flushed))
+	w.Note(&checker.Publish{Ref: w.Ref(), Queue: q, Message: m, Want: e})
+	w.Note(&checker.Answer{Ref: 1, Outcome: client.OK, Evidence: e, Committed: true, Term: 1})
 	if err := w.Flush(); err != nil {
 		t.Fatal(err)
 	}
 	var b strings.Builder
-	if err := check(&b, dir, history.Options{}); err != nil {
+	if err := check(&b, dir, checker.Options{}); err != nil {
 		t.Fatalf("%v\n%s", err, &b)
 	}
-	w.Note(&history.Audit{Queue: q})
+	w.Note(&checker.Audit{Queue: q})
 	if err := w.Close(); err != nil {
 		t.Fatal(err)
 	}
 	b.Reset()
-	if err := check(&b, dir, history.Options{}); !errors.Is(err, errBroken) {
+	if err := check(&b, dir, checker.Options{}); !errors.Is(err, errBroken) {
 		t.Fatalf("%v\n%s", err, &b)
 	}
 	for _, want := range []string{
@@ -45,7 +45,7 @@ func TestCheck(t *testing.T) {
 			t.Errorf("the output lacks %q:\n%s", want, &b)
 		}
 	}
-	if err := check(&b, t.TempDir(), history.Options{}); err == nil || errors.Is(err, errBroken) {
+	if err := check(&b, t.TempDir(), checker.Options{}); err == nil || errors.Is(err, errBroken) {
 		t.Errorf("an empty directory gives: %v", err)
 	}
 }

@@ -13,7 +13,7 @@ import (
 	"weida/broker/wire"
 	"weida/fuzz/testbed"
 	"weida/internal/host/wait"
-	"weida/workload/history/load"
+	"weida/workload/checker/load"
 )
 
 // node is the process under attack. The good client uses the cluster's admin key, and attackers a key with the role

@@ -12,13 +12,13 @@ import (
 	"weida/broker/wire"
 	"weida/fuzz/testbed"
 	"weida/wal"
-	"weida/workload/history"
-	"weida/workload/history/load"
+	"weida/workload/checker"
+	"weida/workload/checker/load"
 )
 
 // audit pauses the workers and records the contents of every queue. The workers stay paused. It returns the number of
 // messages in each queue, which is 0 for one that is being deleted.
-func (r *run) audit(final bool) (map[history.Queue]int, error) {
+func (r *run) audit(final bool) (map[checker.Queue]int, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), workMax)
 	defer cancel()
 	if !r.load.Pause(ctx) {
@@ -35,7 +35,7 @@ func (r *run) audit(final bool) (map[history.Queue]int, error) {
 		return nil, err
 	}
 	defer c.Close()
-	held := make(map[history.Queue]int)
+	held := make(map[checker.Queue]int)
 	for _, s := range plans {
 		now, err := r.stableQueue(ctx, s.name, final)
 		if err != nil {
@@ -44,7 +44,7 @@ func (r *run) audit(final bool) (map[history.Queue]int, error) {
 		if now == nil {
 			continue
 		}
-		p := history.Queue{Name: s.name, UID: now.UID}
+		p := checker.Queue{Name: s.name, UID: now.UID}
 		if held[p] = 0; now.Deleting {
 			continue
 		}
@@ -70,7 +70,7 @@ func (r *run) until(ctx context.Context, what string, so func() (bool, error)) e
 
 // stableQueue waits until the queue of a name is ready or gone, and returns its resource or nil. Unless final, it also
 // returns a queue that is being deleted.
-func (r *run) stableQueue(ctx context.Context, name string, final bool) (now *history.Resource, err error) {
+func (r *run) stableQueue(ctx context.Context, name string, final bool) (now *checker.Resource, err error) {
 	err = r.until(ctx, "queue "+name+" is neither ready nor gone", func() (_ bool, err error) {
 		switch now, err = r.lookup(ctx, name); {
 		case err != nil:
@@ -85,7 +85,7 @@ func (r *run) stableQueue(ctx context.Context, name string, final bool) (now *hi
 	return now, err
 }
 
-func (r *run) auditOne(ctx context.Context, c *client.Client, p history.Queue, final bool) (int, error) {
+func (r *run) auditOne(ctx context.Context, c *client.Client, p checker.Queue, final bool) (int, error) {
 	// Unsubscribe goes through the queue's log, so it returns after all earlier commands are applied.
 	err := r.until(ctx, "queue "+p.Name+" is ready but does not accept clients", func() (bool, error) {
 		err := c.Unsubscribe(ctx, p.Name, "nobody")
@@ -97,7 +97,7 @@ func (r *run) auditOne(ctx context.Context, c *client.Client, p history.Queue, f
 	if err != nil {
 		return 0, fmt.Errorf("audit of queue %s: %w", p.Name, err)
 	}
-	var counters *history.Counters
+	var counters *checker.Counters
 	err = r.until(ctx, "queue "+p.Name+" still has consumers or unsettled deliveries", func() (bool, error) {
 		q, err := r.node.API.Queue(ctx, p.Name)
 		if err != nil {
@@ -176,7 +176,7 @@ func (r *run) verify(queues int) error {
 }
 
 // drain accepts the given number of messages from a queue that has no other consumer.
-func (r *run) drain(ctx context.Context, q history.Queue, count int) error {
+func (r *run) drain(ctx context.Context, q checker.Queue, count int) error {
 	if count == 0 {
 		return nil
 	}

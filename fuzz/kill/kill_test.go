@@ -9,7 +9,7 @@ import (
 
 	"weida/fuzz/testbed/testseed"
 	"weida/fuzz/testbed/tier"
-	"weida/workload/history"
+	"weida/workload/checker"
 )
 
 // TestKillTwice is the default tier's run of real processes.
@@ -28,7 +28,7 @@ func TestKill(t *testing.T) {
 }
 
 // killUnderLoad returns the seed, and the history unless that is long.
-func killUnderLoad(t *testing.T, kills, loadMS int) (seed uint64, list []history.Event) {
+func killUnderLoad(t *testing.T, kills, loadMS int) (seed uint64, list []checker.Event) {
 	dir, err := os.MkdirTemp("", "weida-kill") //nolint:usetesting // t.TempDir would remove the files of a failed run
 	if err != nil {
 		t.Fatal(err)
@@ -36,7 +36,7 @@ func killUnderLoad(t *testing.T, kills, loadMS int) (seed uint64, list []history
 	t.Cleanup(func() { _ = os.Remove(dir) }) // succeeds only if it is empty
 	o := options{kills: kills, seed: testseed.First(t), dir: dir, loadMS: loadMS}
 	if o.kills <= 20 {
-		o.record = func(l *history.Line) { list = append(list, l.Event) }
+		o.record = func(l *checker.Line) { list = append(list, l.Event) }
 	}
 	c, err := crash(o)
 	t.Logf("\n%s", table(o, c))

@@ -11,8 +11,8 @@ import (
 	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/fuzz/testbed"
-	"weida/workload/history"
-	"weida/workload/history/load"
+	"weida/workload/checker"
+	"weida/workload/checker/load"
 )
 
 // manager is the only worker that creates, changes, purges and deletes the queues of its name.
@@ -45,7 +45,7 @@ func (g *manager) step(ctx context.Context, rng *rand.Rand) {
 		}
 	case q == nil:
 		if now.Observed == now.Generation && g.serves(ctx) {
-			g.slot.Assign(history.Queue{Name: g.name, UID: now.UID}, wants(now.Spec.Durability), 0)
+			g.slot.Assign(checker.Queue{Name: g.name, UID: now.UID}, wants(now.Spec.Durability), 0)
 			g.steps = 3 + g.rng.IntN(20)
 		}
 	default:
@@ -73,25 +73,25 @@ func (g *manager) serves(ctx context.Context) bool {
 }
 
 func (g *manager) create(ctx context.Context) {
-	want := history.Spec{Durability: g.durability}
+	want := checker.Spec{Durability: g.durability}
 	if g.recreate && g.rng.IntN(2) == 0 {
 		want.Durability = "written"
 	}
 	if g.limits {
 		g.randomLimits(&want.Limits)
 	}
-	verb := history.Apply
+	verb := checker.Apply
 	var expected *uint64
 	switch g.rng.IntN(3) {
 	case 0:
-		verb = history.Create
+		verb = checker.Create
 	case 1:
 		expected = new(uint64)
 	}
 	g.mutate(ctx, verb, want, expected)
 }
 
-func (g *manager) randomLimits(s *history.Limits) {
+func (g *manager) randomLimits(s *checker.Limits) {
 	some := func(low, high uint64) uint64 {
 		if g.rng.IntN(2) == 0 {
 			return 0
@@ -105,7 +105,7 @@ func (g *manager) randomLimits(s *history.Limits) {
 }
 
 // change makes a random change to an existing queue. Some of the changes must be refused.
-func (g *manager) change(ctx context.Context, q history.Queue, now *history.Resource) {
+func (g *manager) change(ctx context.Context, q checker.Queue, now *checker.Resource) {
 	g.steps--
 	stale, current := now.Version-1, now.Version
 	switch v := g.rng.IntN(100); {
@@ -114,67 +114,67 @@ func (g *manager) change(ctx context.Context, q history.Queue, now *history.Reso
 		if v < 30 {
 			expected = &current
 		}
-		g.mutate(ctx, history.Delete, history.Spec{}, expected)
+		g.mutate(ctx, checker.Delete, checker.Spec{}, expected)
 	case v < 4:
-		want := history.Spec{Durability: now.Spec.Durability, Limits: history.Limits{Messages: 1}}
-		g.mutate(ctx, history.Apply, want, &stale)
+		want := checker.Spec{Durability: now.Spec.Durability, Limits: checker.Limits{Messages: 1}}
+		g.mutate(ctx, checker.Apply, want, &stale)
 	case v < 8:
-		g.mutate(ctx, history.Create, now.Spec, nil)
+		g.mutate(ctx, checker.Create, now.Spec, nil)
 	case v < 12:
-		g.mutate(ctx, history.Apply, now.Spec, nil)
+		g.mutate(ctx, checker.Apply, now.Spec, nil)
 	case v < 16:
-		g.mutate(ctx, history.Delete, history.Spec{}, &stale)
+		g.mutate(ctx, checker.Delete, checker.Spec{}, &stale)
 	case v < 40 && g.limits:
-		want := history.Spec{Durability: now.Spec.Durability}
+		want := checker.Spec{Durability: now.Spec.Durability}
 		g.randomLimits(&want.Limits)
 		var expected *uint64
 		if g.rng.IntN(2) == 0 {
 			expected = &current
 		}
-		g.mutate(ctx, history.Apply, want, expected)
+		g.mutate(ctx, checker.Apply, want, expected)
 	case v < 30 && g.purges:
 		g.purge(ctx, q)
 	}
 }
 
 // mutate requests one change and records its result.
-func (g *manager) mutate(ctx context.Context, do history.Do, want history.Spec, expected *uint64) {
+func (g *manager) mutate(ctx context.Context, do checker.Do, want checker.Spec, expected *uint64) {
 	ref := g.r.history.Ref()
-	g.r.history.Note(&history.Change{
+	g.r.history.Note(&checker.Change{
 		Ref: ref, Name: g.name, Do: do, Durability: want.Durability, Limits: want.Limits, Expected: expected,
 	})
 	now, err := g.request(ctx, do, want, adminclient.ChangeOptions{Expected: expected})
-	e := &history.Changed{Ref: ref, Fate: history.Unknown}
+	e := &checker.Changed{Ref: ref, Fate: checker.Unknown}
 	refused, answered := errors.AsType[*adminclient.Error](err)
 	switch {
 	case err == nil:
-		e.Fate = history.Done
+		e.Fate = checker.Done
 		e.Resource = resourceOf(now)
 		e.UID = now.Metadata.UID
 	case answered && refused.Code != wire.MutationIndeterminate:
-		e.Fate = history.Refused
+		e.Fate = checker.Refused
 		e.Resource = resourceOf(refused.Now)
 		e.Code = refused.Code
 	}
 	g.r.history.Note(e)
 }
 
-func (g *manager) request(ctx context.Context, do history.Do, want history.Spec, o adminclient.ChangeOptions) (
+func (g *manager) request(ctx context.Context, do checker.Do, want checker.Spec, o adminclient.ChangeOptions) (
 	*adminclient.Resource, error,
 ) {
 	ctx = adminclient.WithConsent(ctx)
 	api, manifest := g.r.node.API, adminclient.NewManifest(control.KindQueue, g.name, want)
-	if do == history.Delete {
+	if do == checker.Delete {
 		drain := time.Duration(g.rng.IntN(400)) * time.Millisecond
 		return api.Delete(ctx, control.KindQueue, g.name, adminclient.DeleteOptions{ChangeOptions: o, Drain: &drain})
 	}
-	if do == history.Create {
+	if do == checker.Create {
 		return api.Create(ctx, manifest, o)
 	}
 	return api.Apply(ctx, manifest, o)
 }
 
-func (g *manager) purge(ctx context.Context, q history.Queue) {
+func (g *manager) purge(ctx context.Context, q checker.Queue) {
 	c, err := g.r.cluster.Dial(ctx)
 	if err != nil {
 		load.NoteError(g.r.history, q, "connect to purge", err)
@@ -182,35 +182,35 @@ func (g *manager) purge(ctx context.Context, q history.Queue) {
 	}
 	defer c.Close()
 	ref := g.r.history.Ref()
-	g.r.history.Note(&history.Purge{Ref: ref, Queue: q})
+	g.r.history.Note(&checker.Purge{Ref: ref, Queue: q})
 	p, err := c.Purge(ctx, q.Name)
-	e := &history.Purged{Ref: ref, Fate: history.Done, Count: p.Count, Left: p.Left}
+	e := &checker.Purged{Ref: ref, Fate: checker.Done, Count: p.Count, Left: p.Left}
 	if err != nil {
-		e.Fate = history.Unknown
+		e.Fate = checker.Unknown
 	}
 	g.r.history.Note(e)
 	load.NoteError(g.r.history, q, "purge", err)
 }
 
 // lookup reads and records the resource of a name, which is nil if there is none.
-func (r *run) lookup(ctx context.Context, name string) (*history.Resource, error) {
+func (r *run) lookup(ctx context.Context, name string) (*checker.Resource, error) {
 	found, err := r.node.API.Get(ctx, control.KindQueue, name)
 	if err != nil && !testbed.NotFound(err) {
 		return nil, err
 	}
 	now := resourceOf(found)
-	r.history.Note(&history.Lookup{Name: name, Resource: now})
+	r.history.Note(&checker.Lookup{Name: name, Resource: now})
 	return now, nil
 }
 
-func resourceOf(r *adminclient.Resource) *history.Resource {
+func resourceOf(r *adminclient.Resource) *checker.Resource {
 	if r == nil || r.Metadata.UID == 0 { // a deletion that left nothing has no uid
 		return nil
 	}
 	m := r.Metadata
-	return &history.Resource{
+	return &checker.Resource{
 		UID: m.UID, Generation: m.Generation, Version: m.ResourceVersion, Observed: r.Status.ObservedGeneration,
-		Spec: adminclient.As[struct{ Spec history.Spec }](r).Spec, Phase: string(r.Status.Phase),
+		Spec: adminclient.As[struct{ Spec checker.Spec }](r).Spec, Phase: string(r.Status.Phase),
 		Deleting: m.DeletionTimestamp != 0, DrainUntil: m.DrainUntil, Destroying: r.Status.Destroying,
 	}
 }

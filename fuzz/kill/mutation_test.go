@@ -9,22 +9,22 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/wire"
-	"weida/workload/history"
+	"weida/workload/checker"
 )
 
 // mutation makes the valid history of a real run wrong. apply returns the events that replace event i, or nil if the
 // mutation does not fit there. The checker must then report one of the rules.
 type mutation struct {
 	name  string
-	rules []history.Rule
-	apply func(h *recorded, i int) []history.Event
+	rules []checker.Rule
+	apply func(h *recorded, i int) []checker.Event
 }
 
 // recorded is the history of a run, with the calls by reference.
 type recorded struct {
-	list    []history.Event
-	sends   map[uint64]*history.Publish
-	settles map[uint64]*history.Settle
+	list    []checker.Event
+	sends   map[uint64]*checker.Publish
+	settles map[uint64]*checker.Settle
 	rng     *rand.Rand
 }
 
@@ -32,8 +32,8 @@ type recorded struct {
 const newRef = 1 << 40
 
 // at defines a mutation of events of type E. f gets a copy of the event.
-func at[E any](f func(h *recorded, i int, e *E) []history.Event) func(*recorded, int) []history.Event {
-	return func(h *recorded, i int) []history.Event {
+func at[E any](f func(h *recorded, i int, e *E) []checker.Event) func(*recorded, int) []checker.Event {
+	return func(h *recorded, i int) []checker.Event {
 		if e, ok := any(h.list[i]).(*E); ok {
 			c := *e
 			return f(h, i, &c)
@@ -43,8 +43,8 @@ func at[E any](f func(h *recorded, i int, e *E) []history.Event) func(*recorded,
 }
 
 // atAudit defines a mutation of audits that list a message. f gets a deep copy and the index of a random message.
-func atAudit(f func(e *history.Audit, k int) []history.Event) func(*recorded, int) []history.Event {
-	return at(func(h *recorded, _ int, e *history.Audit) []history.Event {
+func atAudit(f func(e *checker.Audit, k int) []checker.Event) func(*recorded, int) []checker.Event {
+	return at(func(h *recorded, _ int, e *checker.Audit) []checker.Event {
 		if len(e.Messages) == 0 {
 			return nil
 		}
@@ -54,7 +54,7 @@ func atAudit(f func(e *history.Audit, k int) []history.Event) func(*recorded, in
 	})
 }
 
-func eventsIf(fits bool, list ...history.Event) []history.Event {
+func eventsIf(fits bool, list ...checker.Event) []checker.Event {
 	if !fits {
 		return nil
 	}
@@ -62,7 +62,7 @@ func eventsIf(fits bool, list ...history.Event) []history.Event {
 }
 
 // find returns the first event of type E in list that matches, or nil.
-func find[E any](list []history.Event, match func(*E) bool) *E {
+func find[E any](list []checker.Event, match func(*E) bool) *E {
 	for _, x := range list {
 		if e, ok := any(x).(*E); ok && match(e) {
 			return e
@@ -72,22 +72,22 @@ func find[E any](list []history.Event, match func(*E) bool) *E {
 }
 
 // delivery returns a delivery of an offset in list, or nil. Attempt 0 matches any.
-func delivery(list []history.Event, q history.Queue, offset, attempt uint64) *history.Deliver {
-	return find(list, func(d *history.Deliver) bool {
+func delivery(list []checker.Event, q checker.Queue, offset, attempt uint64) *checker.Deliver {
+	return find(list, func(d *checker.Deliver) bool {
 		return d.Queue == q && d.Offset == offset && (attempt == 0 || d.Attempt == attempt)
 	})
 }
 
 var (
-	twice     = []history.Rule{history.Duplicates, history.Copies}
+	twice     = []checker.Rule{checker.Duplicates, checker.Copies}
 	mutations = []mutation{
-		{"a confirmed message is lost", []history.Rule{history.Loss}, atAudit(func(e *history.Audit, k int) []history.Event {
+		{"a confirmed message is lost", []checker.Rule{checker.Loss}, atAudit(func(e *checker.Audit, k int) []checker.Event {
 			e.Messages = slices.Delete(e.Messages, k, k+1)
 			e.Counters.Ready--
 			e.Counters.Accepted++
 			return eventsIf(true, e)
 		})},
-		{"a message is stored twice", twice, atAudit(func(e *history.Audit, k int) []history.Event {
+		{"a message is stored twice", twice, atAudit(func(e *checker.Audit, k int) []checker.Event {
 			s := e.Messages[k]
 			s.Offset = e.Counters.In
 			e.Messages = append(e.Messages, s)
@@ -95,30 +95,30 @@ var (
 			e.Counters.Ready++
 			return eventsIf(true, e)
 		})},
-		{"a purge removes nothing", []history.Rule{history.Purges}, atAudit(func(e *history.Audit, _ int) []history.Event {
-			purged := &history.Purged{Ref: newRef, Fate: history.Done, Count: uint64(len(e.Messages))}
-			return eventsIf(true, &history.Purge{Ref: newRef, Queue: e.Queue}, purged, e)
+		{"a purge removes nothing", []checker.Rule{checker.Purges}, atAudit(func(e *checker.Audit, _ int) []checker.Event {
+			purged := &checker.Purged{Ref: newRef, Fate: checker.Done, Count: uint64(len(e.Messages))}
+			return eventsIf(true, &checker.Purge{Ref: newRef, Queue: e.Queue}, purged, e)
 		})},
-		{"a byte is changed", []history.Rule{history.Phantom}, at(changeByte)},
-		{"a body of another queue is delivered", []history.Rule{history.Phantom}, at(swapQueue)},
-		{"a settled message returns", []history.Rule{history.Settles}, at(redeliverSettled)},
-		{"an attempt does not rise", []history.Rule{history.Attempts}, at(repeatAttempt)},
-		{"a refused message is stored", []history.Rule{history.Refusals}, at(refuseStored)},
-		{"the evidence is less than requested", []history.Rule{history.Held}, at(weakenEvidence)},
+		{"a byte is changed", []checker.Rule{checker.Phantom}, at(changeByte)},
+		{"a body of another queue is delivered", []checker.Rule{checker.Phantom}, at(swapQueue)},
+		{"a settled message returns", []checker.Rule{checker.Settles}, at(redeliverSettled)},
+		{"an attempt does not rise", []checker.Rule{checker.Attempts}, at(repeatAttempt)},
+		{"a refused message is stored", []checker.Rule{checker.Refusals}, at(refuseStored)},
+		{"the evidence is less than requested", []checker.Rule{checker.Held}, at(weakenEvidence)},
 		{"a resend makes a second copy", twice, at(storeResend)},
-		{"a producer is forgotten", []history.Rule{history.Sequences}, at(forgetProducer)},
-		{"a queue is lost", []history.Rule{history.Registry}, at(loseQueue)},
-		{"a version falls", []history.Rule{history.Registry}, at(lowerVersion)},
+		{"a producer is forgotten", []checker.Rule{checker.Sequences}, at(forgetProducer)},
+		{"a queue is lost", []checker.Rule{checker.Registry}, at(loseQueue)},
+		{"a version falls", []checker.Rule{checker.Registry}, at(lowerVersion)},
 	}
 )
 
-func changeByte(_ *recorded, _ int, e *history.Deliver) []history.Event {
+func changeByte(_ *recorded, _ int, e *checker.Deliver) []checker.Event {
 	e.Digest[0] ^= 1
 	return eventsIf(true, e)
 }
 
-func swapQueue(h *recorded, _ int, e *history.Deliver) []history.Event {
-	other := find(h.list, func(p *history.Publish) bool { return p.UID != e.UID && p.Producer == "" })
+func swapQueue(h *recorded, _ int, e *checker.Deliver) []checker.Event {
+	other := find(h.list, func(p *checker.Publish) bool { return p.UID != e.UID && p.Producer == "" })
 	if other == nil {
 		return nil
 	}
@@ -126,49 +126,49 @@ func swapQueue(h *recorded, _ int, e *history.Deliver) []history.Event {
 	return eventsIf(true, e)
 }
 
-func redeliverSettled(h *recorded, i int, e *history.Settled) []history.Event {
+func redeliverSettled(h *recorded, i int, e *checker.Settled) []checker.Event {
 	s := h.settles[e.Ref]
 	d := *delivery(h.list[:i], s.Queue, s.Offset, s.Attempt)
 	d.Attempt += 1000
-	return eventsIf(e.Fate == history.Done && s.Verb != history.Release, e, &d)
+	return eventsIf(e.Fate == checker.Done && s.Verb != checker.Release, e, &d)
 }
 
-func repeatAttempt(h *recorded, i int, e *history.Deliver) []history.Event {
+func repeatAttempt(h *recorded, i int, e *checker.Deliver) []checker.Event {
 	e.Attempt--
 	return eventsIf(e.Attempt > 0 && delivery(h.list[:i], e.Queue, e.Offset, e.Attempt) != nil, e)
 }
 
-func refuseStored(h *recorded, i int, e *history.Answer) []history.Event {
+func refuseStored(h *recorded, i int, e *checker.Answer) []checker.Event {
 	p := h.sends[e.Ref]
 	// Producers also resend confirmed messages. Such a history stays valid, because the other send may have stored it.
-	other := find(h.list, func(x *history.Publish) bool { return x != p && x.Queue == p.Queue && x.Message == p.Message })
+	other := find(h.list, func(x *checker.Publish) bool { return x != p && x.Queue == p.Queue && x.Message == p.Message })
 	return eventsIf(e.Committed && other == nil && delivery(h.list[i:], p.Queue, e.Offset, 0) != nil,
-		&history.Answer{Ref: e.Ref, Outcome: client.Refused, Code: wire.Overloaded})
+		&checker.Answer{Ref: e.Ref, Outcome: client.Refused, Code: wire.Overloaded})
 }
 
-func weakenEvidence(h *recorded, _ int, e *history.Answer) []history.Event {
-	e.Evidence = history.Of(wire.Stored(wire.Written))
+func weakenEvidence(h *recorded, _ int, e *checker.Answer) []checker.Event {
+	e.Evidence = checker.Of(wire.Stored(wire.Written))
 	return eventsIf(e.Committed && h.sends[e.Ref].Want.Persistence == wire.Flushed, e)
 }
 
-func storeResend(h *recorded, _ int, e *history.Answer) []history.Event {
+func storeResend(h *recorded, _ int, e *checker.Answer) []checker.Event {
 	p, second := *h.sends[e.Ref], *e
 	p.Ref, second.Ref, second.Offset = newRef, newRef, e.Offset+100_000
 	return eventsIf(e.Committed && p.Producer != "", e, &p, &second)
 }
 
-func forgetProducer(h *recorded, i int, e *history.Opened) []history.Event {
+func forgetProducer(h *recorded, i int, e *checker.Opened) []checker.Event {
 	e.Next = 1
-	return eventsIf(nil != find(h.list[:i], func(a *history.Answer) bool {
+	return eventsIf(nil != find(h.list[:i], func(a *checker.Answer) bool {
 		return a.Committed && h.sends[a.Ref].Queue == e.Queue && h.sends[a.Ref].Producer == e.Producer
 	}), e)
 }
 
-func loseQueue(_ *recorded, _ int, e *history.Lookup) []history.Event {
-	return eventsIf(e.Resource != nil && !strings.HasPrefix(e.Name, "recreated"), &history.Lookup{Name: e.Name})
+func loseQueue(_ *recorded, _ int, e *checker.Lookup) []checker.Event {
+	return eventsIf(e.Resource != nil && !strings.HasPrefix(e.Name, "recreated"), &checker.Lookup{Name: e.Name})
 }
 
-func lowerVersion(_ *recorded, _ int, e *history.Lookup) []history.Event {
+func lowerVersion(_ *recorded, _ int, e *checker.Lookup) []checker.Event {
 	if e.Resource == nil || e.Resource.Version < 3 {
 		return nil
 	}
@@ -177,29 +177,29 @@ func lowerVersion(_ *recorded, _ int, e *history.Lookup) []history.Event {
 	return eventsIf(true, e)
 }
 
-func violations(list []history.Event) []history.Violation {
-	c := history.New(checkOptions)
+func violations(list []checker.Event) []checker.Violation {
+	c := checker.New(checkOptions)
 	for i, e := range list {
-		c.Add(&history.Line{T: history.Time(i + 1), Event: e})
+		c.Add(&checker.Line{T: checker.Time(i + 1), Event: e})
 	}
 	c.Finish()
 	return c.Violations()
 }
 
 // checkMutations applies each mutation at a few places of a valid history. The checker must detect every one.
-func checkMutations(t *testing.T, list []history.Event, seed uint64) {
+func checkMutations(t *testing.T, list []checker.Event, seed uint64) {
 	if found := violations(list); len(found) > 0 {
 		t.Fatalf("the unchanged history has violations: %s", found[0].Text(nil))
 	}
 	h := &recorded{
-		list: list, sends: make(map[uint64]*history.Publish), settles: make(map[uint64]*history.Settle),
+		list: list, sends: make(map[uint64]*checker.Publish), settles: make(map[uint64]*checker.Settle),
 		rng: rand.New(rand.NewPCG(seed, 3)),
 	}
 	for _, e := range list {
 		switch e := e.(type) {
-		case *history.Publish:
+		case *checker.Publish:
 			h.sends[e.Ref] = e
-		case *history.Settle:
+		case *checker.Settle:
 			h.settles[e.Ref] = e
 		}
 	}
@@ -215,7 +215,7 @@ func checkMutations(t *testing.T, list []history.Event, seed uint64) {
 				t.Errorf("%s, at event %d %+v: not detected", m.name, i, list[i])
 			}
 			// At some places another rule reports it, for example if a purge follows.
-			matched = matched || slices.ContainsFunc(found, func(v history.Violation) bool {
+			matched = matched || slices.ContainsFunc(found, func(v checker.Violation) bool {
 				return slices.Contains(m.rules, v.Rule)
 			})
 			if tried++; tried >= 2 && matched || tried == 10 {

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"weida/fuzz/testbed"
-	"weida/workload/history"
-	"weida/workload/history/load"
+	"weida/workload/checker"
+	"weida/workload/checker/load"
 )
 
 // workMax is the timeout after which a run counts as stuck. It is not a performance limit.
@@ -26,17 +26,17 @@ type options struct {
 	live   io.Writer // for the progress line; optional
 	// tamper modifies the data directory between a kill and the next start, to prove that loss is detected. Optional.
 	tamper func(data string, kills int) error
-	record func(*history.Line) // receives every event in order; optional
+	record func(*checker.Line) // receives every event in order; optional
 }
 
 // counts are the figures of the final table.
 type counts struct {
-	history.Counted
+	checker.Counted
 	verified int
 }
 
 // checkOptions say how the history of a run is checked.
-var checkOptions = history.Options{SingleNode: true, LinearMax: -1, ResendWindow: load.ResendWindow}
+var checkOptions = checker.Options{SingleNode: true, LinearMax: -1, ResendWindow: load.ResendWindow}
 
 // run is one node, the load on it, and their history.
 type run struct {
@@ -44,7 +44,7 @@ type run struct {
 	rng      *rand.Rand
 	cluster  *testbed.Cluster
 	node     *testbed.Node
-	history  *history.Recorder
+	history  *checker.Recorder
 	load     *load.Generator
 	began    time.Time
 	kills    int
@@ -89,7 +89,7 @@ func crash(o options) (c counts, err error) {
 		return c, errors.Join(err, os.RemoveAll(dir))
 	}
 	r.node = r.cluster.Nodes[0]
-	r.history, err = history.NewRecorder(filepath.Join(dir, "history"), "run", history.New(checkOptions), o.record)
+	r.history, err = checker.NewRecorder(filepath.Join(dir, "history"), "run", checker.New(checkOptions), o.record)
 	if err != nil {
 		return c, errors.Join(err, r.cluster.End())
 	}
@@ -101,14 +101,14 @@ func crash(o options) (c counts, err error) {
 	return c, os.RemoveAll(dir)
 }
 
-// violation is a history.Violation whose error text includes its events.
-type violation struct{ history.Violation }
+// violation is a checker.Violation whose error text includes its events.
+type violation struct{ checker.Violation }
 
 func (v *violation) Error() string { return v.Text(nil) }
 
 // violations ends the check of the history and returns the first few violations.
 func (r *run) violations() (err error) {
-	r.history.WithChecker(func(c *history.Checker) {
+	r.history.WithChecker(func(c *checker.Checker) {
 		c.Finish()
 		list := c.Violations()
 		for _, v := range list[:min(len(list), 5)] {
@@ -218,7 +218,7 @@ func (r *run) start(earlyKills bool) error {
 		return err
 	}
 	r.boots++
-	r.history.Note(&history.Boot{Node: r.node.Name, Incarnation: r.boots})
+	r.history.Note(&checker.Boot{Node: r.node.Name, Incarnation: r.boots})
 	return nil
 }
 
@@ -226,7 +226,7 @@ func (r *run) start(earlyKills bool) error {
 func (r *run) kill() error {
 	r.kills++
 	err := r.node.Kill()
-	r.history.Fault(history.Kill, "", r.node.Name)()
+	r.history.Fault(checker.Kill, "", r.node.Name)()
 	r.load.Down()
 	if err == nil && r.kills > 1 && r.rng.IntN(12) == 0 {
 		_, err = r.verifyFiles()

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"weida/broker/wire"
-	"weida/workload/history"
+	"weida/workload/checker"
 )
 
 // answers follows the results of the publishes, to tell how much of the load a fault has met.
@@ -37,11 +37,11 @@ func newAnswers(p *plan) answers {
 	return a
 }
 
-func (a *answers) add(e history.Event) {
+func (a *answers) add(e checker.Event) {
 	switch e := e.(type) {
-	case *history.Publish:
+	case *checker.Publish:
 		a.open[e.Ref] = a.nodes[e.UID]
-	case *history.Answer:
+	case *checker.Answer:
 		switch {
 		case e.Evidence.IsZero() && a.loadEnded && e.Code == wire.ConnectionLost:
 			a.unanswered++

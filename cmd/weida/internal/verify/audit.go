@@ -15,8 +15,8 @@ import (
 	"weida/broker/client"
 	"weida/broker/wire"
 	"weida/internal/lists"
-	"weida/workload/history"
-	"weida/workload/history/load"
+	"weida/workload/checker"
+	"weida/workload/checker/load"
 )
 
 // silenceMax is how long an audit waits for a queue's next message.
@@ -107,7 +107,7 @@ func (r *run) auditQueue(ctx context.Context, via *adminclient.Client, q queue, 
 	case answering <= len(replicas)/2:
 		return errors.New("too few of its nodes answer")
 	case q.Replicas == 1 && lacksFlushed(replicas[0]):
-		r.history.Note(&history.Audit{Queue: q.Queue})
+		r.history.Note(&checker.Audit{Queue: q.Queue})
 		return nil
 	}
 	messages, unread, err := r.list(ctx, q)
@@ -131,7 +131,7 @@ func (r *run) auditQueue(ctx context.Context, via *adminclient.Client, q queue, 
 		r.record.add(note{Taken: &remark{Queue: q.Name, Count: taken}})
 	}
 	load.NoteLosses(r.history, q.Queue, shown.Live)
-	r.history.Note(&history.Audit{Queue: q.Queue, Messages: messages})
+	r.history.Note(&checker.Audit{Queue: q.Queue, Messages: messages})
 	return nil
 }
 
@@ -154,19 +154,19 @@ func (r *run) auditGone(ctx context.Context, via *adminclient.Client, q queue) e
 		return errDeleted
 	}
 	r.record.add(note{Gone: q.Name})
-	r.history.Note(&history.Audit{Queue: q.Queue})
+	r.history.Note(&checker.Audit{Queue: q.Queue})
 	return nil
 }
 
 // list reads all messages of a queue, and leaves them there. unread counts those whose bodies the leader could not
 // read.
-func (r *run) list(ctx context.Context, q queue) (messages []history.Stored, unread uint64, _ error) {
+func (r *run) list(ctx context.Context, q queue) (messages []checker.Stored, unread uint64, _ error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	silent := time.AfterFunc(silenceMax, func() { cancel(fmt.Errorf("it has sent nothing for %v", silenceMax)) })
 	defer silent.Stop()
 	for d, err := range r.Client.Peek(ctx, q.Name, client.PeekOptions{}) {
-		var stored history.Stored
+		var stored checker.Stored
 		if err == nil {
 			stored, err = read(d)
 		}

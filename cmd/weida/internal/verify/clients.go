@@ -15,8 +15,8 @@ import (
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/exit"
 	"weida/internal/host/wait"
-	"weida/workload/history"
-	"weida/workload/history/load"
+	"weida/workload/checker"
+	"weida/workload/checker/load"
 )
 
 const (
@@ -225,7 +225,7 @@ func (c *clients) consume(ctx context.Context, q queue) {
 }
 
 // readOrSkip is read for a consumer. It leaves a message that the node cannot read to the audit.
-func readOrSkip(d *client.Delivery) (history.Stored, error) {
+func readOrSkip(d *client.Delivery) (checker.Stored, error) {
 	s, err := read(d)
 	if load.CodeOf(err) == wire.BodyDamaged {
 		return s, client.ErrBodyGone
@@ -235,16 +235,16 @@ func readOrSkip(d *client.Delivery) (history.Stored, error) {
 
 // read describes a message by its body. One that differs from its digest gets none, so it matches no message. One that
 // somebody has published again gets the id and the sequence of its original.
-func read(d *client.Delivery) (history.Stored, error) {
-	s := history.Stored{Offset: d.Offset, Term: d.Term}
-	s.Message = history.Message{Producer: d.Producer, Seq: d.Seq, Length: d.Length}
+func read(d *client.Delivery) (checker.Stored, error) {
+	s := checker.Stored{Offset: d.Offset, Term: d.Term}
+	s.Message = checker.Message{Producer: d.Producer, Seq: d.Seq, Length: d.Length}
 	body, err := io.ReadAll(d.Body())
 	if _, differs := errors.AsType[*client.DigestError](err); differs {
 		return s, nil
 	} else if err != nil {
 		return s, err
 	}
-	s.Digest = history.DigestOf(body)
+	s.Digest = checker.DigestOf(body)
 	if id, seq, ok := load.NamedInBody(body); ok && d.Producer != producerID {
 		s.Producer = id
 		s.Seq = seq

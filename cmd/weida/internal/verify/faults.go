@@ -8,7 +8,7 @@ import (
 	"weida/broker/api/status"
 	"weida/broker/control"
 	"weida/internal/lists"
-	"weida/workload/history"
+	"weida/workload/checker"
 )
 
 // Fault is something that has happened to a node.
@@ -180,21 +180,21 @@ func (f *faultFinder) awaited(node string) bool {
 
 // events returns the events for package history, by the number of the poll that they follow. A node that is missing may
 // have lost power.
-func (f *faultFinder) events() map[int][]history.Event {
+func (f *faultFinder) events() map[int][]checker.Event {
 	cuts := lists.Filter(f.faults, func(x Fault) bool { return x.Kind == PowerCut || x.Kind == PossibleCut })
 	for _, name := range f.missing() {
 		cuts = append(cuts, Fault{Node: name, after: max(f.nodes[name].seenAt-1, 1), before: f.polls + 1})
 	}
-	byPoll := make(map[int][]history.Event)
+	byPoll := make(map[int][]checker.Event)
 	for i, cut := range cuts {
 		ref := uint64(i)
-		byPoll[cut.after] = append(byPoll[cut.after], &history.Fault{
-			Ref: ref, Fault: history.PowerCut, Nodes: []string{cut.Node},
+		byPoll[cut.after] = append(byPoll[cut.after], &checker.Fault{
+			Ref: ref, Fault: checker.PowerCut, Nodes: []string{cut.Node},
 		})
-		byPoll[cut.before] = append(byPoll[cut.before], &history.FaultDone{Ref: ref})
+		byPoll[cut.before] = append(byPoll[cut.before], &checker.FaultDone{Ref: ref})
 	}
 	for _, number := range f.recovered {
-		byPoll[number] = append(byPoll[number], &history.Recovered{})
+		byPoll[number] = append(byPoll[number], &checker.Recovered{})
 	}
 	return byPoll
 }

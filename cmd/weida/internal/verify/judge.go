@@ -9,7 +9,7 @@ import (
 	"weida/broker/api/wording"
 	"weida/broker/wire"
 	"weida/internal/lists"
-	"weida/workload/history"
+	"weida/workload/checker"
 	"weida/workload/verdict"
 )
 
@@ -18,12 +18,12 @@ type judgement struct {
 	plan    *plan
 	faults  faultFinder
 	answers answers
-	checker *history.Checker
+	checker *checker.Checker
 
 	gone                       []string          // queues
 	unreadable, refused, taken map[string]remark // by queue; see note; taken leaves out the settles so far
 
-	events  history.Time      // so far; their order is all that counts, and the clock may have gone back
+	events  checker.Time      // so far; their order is all that counts, and the clock may have gone back
 	sent    map[uint64]uint64 // the last sequence in the record, by uid
 	audited map[uint64]bool   // by uid
 	cut     bool              // a queue has a message from after the record's end
@@ -32,7 +32,7 @@ type judgement struct {
 // judge reads a record twice: first for its faults, and then for its events. obstacles say why audits are missing.
 func judge(path string, obstacles []string) (*Report, error) {
 	j := &judgement{
-		checker: history.New(history.Options{LinearMax: -1}), sent: make(map[uint64]uint64), audited: make(map[uint64]bool),
+		checker: checker.New(checker.Options{LinearMax: -1}), sent: make(map[uint64]uint64), audited: make(map[uint64]bool),
 		unreadable: make(map[string]remark), refused: make(map[string]remark), taken: make(map[string]remark),
 	}
 	if _, err := readRecord(path, j.addNote, nil); err != nil {
@@ -40,10 +40,10 @@ func judge(path string, obstacles []string) (*Report, error) {
 	}
 	for i, q := range j.plan.Queues {
 		ref := uint64(i)
-		j.add("plan", &history.Change{
-			Ref: ref, Name: q.Name, Do: history.Create, Replicas: q.Replicas, Durability: string(q.Durability), Node: q.Node,
+		j.add("plan", &checker.Change{
+			Ref: ref, Name: q.Name, Do: checker.Create, Replicas: q.Replicas, Durability: string(q.Durability), Node: q.Node,
 		})
-		j.add("plan", &history.Changed{Ref: ref, Fate: history.Done, UID: q.UID})
+		j.add("plan", &checker.Changed{Ref: ref, Fate: checker.Done, UID: q.UID})
 	}
 	j.answers = newAnswers(j.plan)
 	faults := j.faults.events()
@@ -81,21 +81,21 @@ func (j *judgement) addNote(n *note) {
 	}
 }
 
-func (j *judgement) addEvent(e history.Event) {
+func (j *judgement) addEvent(e checker.Event) {
 	switch e := e.(type) {
-	case *history.Publish:
+	case *checker.Publish:
 		j.sent[e.UID] = e.Seq
-	case *history.Settle:
+	case *checker.Settle:
 		if t := j.taken[e.Name]; t.Count > 1 {
 			j.taken[e.Name] = remark{Count: t.Count - 1}
 		} else {
 			delete(j.taken, e.Name)
 		}
-	case *history.Deliver:
+	case *checker.Deliver:
 		delete(j.refused, e.Name)
-	case *history.Audit:
+	case *checker.Audit:
 		j.audited[e.UID] = true
-		j.cut = j.cut || slices.ContainsFunc(e.Messages, func(s history.Stored) bool {
+		j.cut = j.cut || slices.ContainsFunc(e.Messages, func(s checker.Stored) bool {
 			return s.Producer == producerID && s.Seq > j.sent[e.UID]
 		})
 	}
@@ -104,10 +104,10 @@ func (j *judgement) addEvent(e history.Event) {
 }
 
 // add passes an event to the checker. Its source keeps the checker from holding on to it.
-func (j *judgement) add(client string, e history.Event) {
+func (j *judgement) add(client string, e checker.Event) {
 	j.events++
-	source := history.Source{File: 1, Line: int(j.events)}
-	j.checker.Add(&history.Line{T: j.events, Client: client, Event: e, Source: source})
+	source := checker.Source{File: 1, Line: int(j.events)}
+	j.checker.Add(&checker.Line{T: j.events, Client: client, Event: e, Source: source})
 }
 
 func (j *judgement) report(obstacles []string) *Report {
@@ -161,10 +161,10 @@ func (j *judgement) addViolations(r *Report) {
 	var others []string
 	for _, v := range j.checker.Finish().Safety {
 		switch v.Rule {
-		case history.Alarms:
-		case history.Loss:
+		case checker.Alarms:
+		case checker.Loss:
 			r.Failures = append(r.Failures, v.What)
-		case history.Form:
+		case checker.Form:
 			r.Unchecked = append(r.Unchecked, "the record contradicts itself: "+v.What)
 		default:
 			others = lists.AppendNew(others, v.What)

@@ -10,8 +10,8 @@ import (
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
-	"weida/workload/history"
-	"weida/workload/history/load"
+	"weida/workload/checker"
+	"weida/workload/checker/load"
 	"weida/workload/verdict"
 )
 
@@ -19,7 +19,7 @@ import (
 type script struct {
 	*run
 	replicas [2]status.NodeReplica
-	stored   []history.Stored
+	stored   []checker.Stored
 }
 
 func newScript(t *testing.T) *script {
@@ -30,10 +30,10 @@ func newScript(t *testing.T) *script {
 	}
 	t.Cleanup(rec.close)
 	s := &script{run: newRun(nil, Options{Record: path}, &plan{Format: recordFormat}, rec)}
-	levels := []history.Evidence{history.Of(wire.Stored(wire.Flushed)), history.Of(wire.Stored(wire.Written))}
+	levels := []checker.Evidence{checker.Of(wire.Stored(wire.Flushed)), checker.Of(wire.Stored(wire.Written))}
 	for i := range s.replicas {
 		name := fmt.Sprint("n", i+1)
-		q := history.Queue{Name: "q-" + name, UID: uint64(i + 10)}
+		q := checker.Queue{Name: "q-" + name, UID: uint64(i + 10)}
 		s.plan.Queues = append(s.plan.Queues, queue{q, 0, 1, control.Flushed, name, false, levels})
 		s.replicas[i] = status.NodeReplica{Node: name, Answers: true, Serves: true, Flushed: 5, Opened: 1}
 		s.replicas[i].Start = status.Start{ID: "first", Incarnation: 1, Cache: "first"}
@@ -43,7 +43,7 @@ func newScript(t *testing.T) *script {
 	for i, level := range levels {
 		m := load.NewMessage(s.history, s.plan.Queues[0].Queue, producerID, uint64(i+1), SizeMin, level.Evidence)
 		m.Record()(client.Result{Outcome: client.OK, Evidence: level.Evidence, Committed: true, Offset: uint64(i), Term: 1})
-		s.stored = append(s.stored, history.Stored{Offset: uint64(i), Term: 1, Message: m.Message})
+		s.stored = append(s.stored, checker.Stored{Offset: uint64(i), Term: 1, Message: m.Message})
 	}
 	s.poll()
 	return s
@@ -108,8 +108,8 @@ func TestJudge(t *testing.T) {
 		s := newScript(t)
 		c.fault(s)
 		s.poll()
-		s.history.Note(&history.Audit{Queue: s.plan.Queues[0].Queue, Messages: s.stored[:c.left]})
-		s.history.Note(&history.Audit{Queue: s.plan.Queues[1].Queue})
+		s.history.Note(&checker.Audit{Queue: s.plan.Queues[0].Queue, Messages: s.stored[:c.left]})
+		s.history.Note(&checker.Audit{Queue: s.plan.Queues[1].Queue})
 		if err := s.record.sync(); err != nil {
 			t.Fatal(err)
 		}

@@ -10,7 +10,7 @@ import (
 	"weida/cmd/weida/internal/scratch"
 	"weida/internal/lists"
 	"weida/raftstore"
-	"weida/workload/history"
+	"weida/workload/checker"
 )
 
 // recordFormat is the version of the record's contents.
@@ -28,7 +28,7 @@ type plan struct {
 
 // queue is one queue of a plan.
 type queue struct {
-	history.Queue
+	checker.Queue
 	Created    int64              `json:"created"` // its creationTimestamp
 	Replicas   int                `json:"replicas"`
 	Durability control.Durability `json:"durability"`
@@ -36,7 +36,7 @@ type queue struct {
 	// Consumed says that the queue has a consumer. The others keep their messages, because a consumer would take a
 	// message before a fault can lose it.
 	Consumed bool               `json:"consumed"`
-	Levels   []history.Evidence `json:"levels"` // its messages ask for them in turn
+	Levels   []checker.Evidence `json:"levels"` // its messages ask for them in turn
 }
 
 // is reports whether a queue of the cluster is this one, and is not being deleted. A restore makes another one
@@ -52,7 +52,7 @@ func (q queue) is(m control.Metadata) bool {
 func queuesFor(c *scratch.Run) (list []queue) {
 	add := func(name string, q queue, levels ...wire.Want) {
 		q.Name = c.Prefix + name
-		q.Levels = lists.Map(levels, history.Of)
+		q.Levels = lists.Map(levels, checker.Of)
 		list = append(list, q)
 	}
 	accepted, written, flushed := wire.Accepted(), wire.Stored(wire.Written), wire.Stored(wire.Flushed)

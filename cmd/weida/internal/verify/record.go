@@ -16,7 +16,7 @@ import (
 	"sync/atomic"
 
 	"weida/cmd/weida/internal/durable"
-	"weida/workload/history"
+	"weida/workload/checker"
 )
 
 // A record has one JSON object in each line: an event of package history, or a note.
@@ -127,7 +127,7 @@ func (c *contents) note(n *note) {
 	c.ended = c.ended || n.End
 }
 
-func (r *record) addEvent(l *history.Line) { r.addLine([]byte(l.String())) }
+func (r *record) addEvent(l *checker.Line) { r.addLine([]byte(l.String())) }
 
 func (r *record) add(n note) { r.addLine(encode(n)) }
 
@@ -185,7 +185,7 @@ func (r *record) close() {
 }
 
 // readRecord passes on the lines of all whole batches, and returns where the last one ends. onEvent may be nil.
-func readRecord(path string, onNote func(*note), onEvent func(history.Event)) (end int64, _ error) {
+func readRecord(path string, onNote func(*note), onEvent func(checker.Event)) (end int64, _ error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return 0, fmt.Errorf("read the record: %w; nothing was checked", err)
@@ -237,7 +237,7 @@ func eachBatch(in *bufio.Reader, use func(batch []byte) error) (end int64, _ err
 	}
 }
 
-func eachLine(batch []byte, onNote func(*note), onEvent func(history.Event)) error {
+func eachLine(batch []byte, onNote func(*note), onEvent func(checker.Event)) error {
 	for line := range bytes.Lines(batch) {
 		if !bytes.HasPrefix(line, eventStart) {
 			n := new(note)
@@ -249,7 +249,7 @@ func eachLine(batch []byte, onNote func(*note), onEvent func(history.Event)) err
 			}
 			onNote(n)
 		} else if onEvent != nil {
-			l, err := history.ParseLine(line)
+			l, err := checker.ParseLine(line)
 			if err != nil {
 				return err
 			}

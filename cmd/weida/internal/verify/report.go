@@ -10,7 +10,7 @@ import (
 	"weida/broker/api/wording"
 	"weida/broker/wire"
 	"weida/internal/lists"
-	"weida/workload/history"
+	"weida/workload/checker"
 	"weida/workload/verdict"
 )
 
@@ -58,7 +58,7 @@ type Forgetful struct {
 	What string `json:"what"`
 }
 
-func (l *Level) count(o history.Outcome) {
+func (l *Level) count(o checker.Outcome) {
 	add := func(count *int, applies bool) {
 		if applies {
 			*count++

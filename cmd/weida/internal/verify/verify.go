@@ -26,7 +26,7 @@ import (
 	"weida/cmd/weida/internal/remote"
 	"weida/cmd/weida/internal/scratch"
 	"weida/cmd/weida/internal/terminal"
-	"weida/workload/history"
+	"weida/workload/checker"
 	"weida/workload/verdict"
 )
 
@@ -55,11 +55,11 @@ type run struct {
 	options Options
 	plan    *plan
 	record  *record
-	history *history.Recorder
+	history *checker.Recorder
 }
 
 func newRun(cluster *scratch.Run, o Options, p *plan, r *record) *run {
-	h, _ := history.NewRecorder("", Tool, nil, r.addEvent) // only a directory can make it fail
+	h, _ := checker.NewRecorder("", Tool, nil, r.addEvent) // only a directory can make it fail
 	return &run{Run: cluster, options: o, plan: p, record: r, history: h}
 }
 

@@ -16,7 +16,7 @@ import (
 	"weida/broker/wire"
 	"weida/internal/host/wait"
 	"weida/internal/lists"
-	"weida/workload/history/load"
+	"weida/workload/checker/load"
 )
 
 const (

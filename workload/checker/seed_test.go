@@ -1,0 +1,5 @@
+package checker
+
+import "weida/fuzz/testbed/testseed"
+
+func init() { testseed.FixRapid() }

@@ -1,5 +1,0 @@
-package history
-
-import "weida/fuzz/testbed/testseed"
-
-func init() { testseed.FixRapid() }
