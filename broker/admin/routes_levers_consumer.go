@@ -103,7 +103,8 @@ func (l ledQueue) findConsumer(r *closeConsumerRequest) (_ engine.Use, leases *q
 		var own *queue.Selection
 		if holdsLeases := u.Session == 0 && u.Unsettled > 0; holdsLeases && (r.From != "" || u.ID != r.Holder) {
 			address := cmp.Or(r.From, r.Holder)
-			if own = leasesFrom(l.Queue, u.ID, address); len(own.Offsets) > 0 {
+			own = leasesFrom(l.Queue, u.ID, address)
+			if len(own.Offsets) > 0 {
 				u.From, u.Unsettled = address, uint64(len(own.Offsets))
 			}
 		}
