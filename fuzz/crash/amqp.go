@@ -52,6 +52,19 @@ var amqpRoutes = []amqpRoute{
 var amqpBindings = []control.Binding{{Queue: amqpFirst, Key: "first.*"}, {Queue: amqpSecond, Key: "*.second"}}
 
 // amqpLoad is the part of a run that uses the AMQP listeners. Each node has a producer, and a consumer for each queue.
+//
+// Each node has a producer with confirms, and a consumer for each of two flushed queues. Messages reach one queue or
+// both, through a topic exchange or the default exchange. The queues' leaders are moved every few seconds. The clients
+// stay with their node in a partition. Their messages are in a ledger, and not in the recorded history.
+//
+//   - A confirmed message is delivered from every bound queue, unchanged.
+//   - Of several deliveries of a message, all but one are marked redelivered.
+//   - A message is delivered once from each queue, and no consumer ends, unless a fault excuses that.
+//
+// A fault is an excuse while it lasts and during its aftermath. It must have hit the consumer's own node, or be a
+// partition, a pause or a full disk of any node. A flipped bit or a full disk of the consumer's own node counts for the
+// rest of the run. A kill, a power cut or a restart of other nodes excuses nothing, and neither does a transfer of
+// leadership. --faults kill,powercut,restart tests that best.
 type amqpLoad struct {
 	*application
 	ledger amqpLedger

@@ -13,6 +13,20 @@ import (
 
 // breakable maps each value of --break to the switches that disable its safety rule. Only the binary of
 // mutant.Build has these switches.
+//
+// A run with --break passes at its first violation, and fails if it finds none. The simulator detects each of these.
+// This command detects only some:
+//
+//   - flush-before-ack: A replica acknowledges, and an owner confirms, before the flush. With --faults kill,powercut
+//     --fs ext4, settled messages return and offsets are reused (Q7, Q3). The power cut tests detect it too.
+//   - body-before-entry: A replica accepts an entry before it has the bodies that the entry names. With --faults
+//     kill,pause,partition, queues stop because no replica can follow the leader.
+//   - digest: A body from a peer is accepted without a check of its digest. No fault here sends a wrong body.
+//   - directory-flush: The manifest names a new segment whose directory entry is not flushed. No run here notices that,
+//     because ext4 and xfs persist a new file's name when the file is flushed. The crash tests of wal detect it, because
+//     their simulated disk promises only what POSIX does.
+//   - incarnation: Acknowledgements from before a node's restart still count as evidence. A run rarely notices that,
+//     because a confirmation has to fall between a power cut and that node's first response.
 var breakable = map[string]string{
 	"flush-before-ack":  "wal.advanceEarly raftstore.answersWait",
 	"body-before-entry": "raftstore.gate",

@@ -14,6 +14,8 @@ import (
 )
 
 // This file has the queues that are used only now and then, so that their replicas close and open under the faults.
+// Each gets a producer or a consumer for half a second, every few seconds. One has delayed messages, whose delays are
+// long enough to close it. One is written if the run has written queues.
 
 const (
 	closeIdleKey = "closeIdleAfter"

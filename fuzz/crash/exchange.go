@@ -58,6 +58,21 @@ func isBound(number int) bool {
 }
 
 // exchanges is the part of a run that publishes through exchanges and changes their bindings.
+//
+// Two producers publish to a topic exchange, one with an id and one with idempotency keys. Their messages have mixed
+// priorities, and reach up to eight of the first ten queues, directly or through a fanout exchange with a cycle. Eight
+// bindings are removed and added every few seconds. The small queue often has no consumer, so many publishes end as
+// partial. The producers retry each message until it is stored, and repeat some that are.
+//
+//   - Q16: An answer names each queue that was bound throughout the publish, once. No queue has a copy unless it was
+//     bound. The outcome and the evidence follow from those of the copies.
+//   - Q17: After the faults, a retry completes every partial or indeterminate message.
+//   - The other rules apply to each copy: it is stored once, with its priority, on as many disks as its evidence says.
+//     The order of a producer's copies (Q5) is not checked.
+//
+// A change of a binding counts from when every node has applied it, because a node that is cut off routes by its older
+// bindings. A kill or a power cut makes the latest changes uncertain again, because a node restarts from its stored
+// commit index.
 type exchanges struct {
 	r         *run
 	small     *slot

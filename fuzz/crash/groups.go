@@ -28,6 +28,9 @@ const (
 
 // groupLoad is an AMQP application with message groups. Each node has a publisher with groups of its own, and a worker
 // for each queue.
+//
+// The workers return every eighth message. No handler may start while an earlier confirmed message of an ordered group
+// is unfinished. No group may have more begun and unfinished messages than its concurrency.
 type groupLoad struct {
 	*application
 	groups map[groupID]*group

@@ -14,6 +14,20 @@ import (
 )
 
 // jobLedger has the jobs with their paths, and accounts for every job.
+//
+//   - A job that was confirmed, or seen anywhere, reaches each of its ends with its body and headers. The workers'
+//     records show that, and a peek at the queues that keep their messages.
+//   - No queue gets a copy twice, and no other copy is dropped. Each queue's counts of accepted, present, rejected,
+//     expired and exhausted messages equal those of the jobs. These counts are replicated, so they outlast a kill.
+//   - No rotation stops a binding. So no mandatory job is returned, and no other is missing.
+//   - A node counts the jobs that it drops as unroutable, or nacks for a stopped or an old binding. The test reads
+//     weida_amqp_unroutable_dropped_total, weida_routed_stopped_total and weida_routed_outdated_total before and after
+//     every two jobs.
+//   - Each path is taken. The report has the number of jobs for each.
+//
+// These metrics restart with their process. A reading therefore counts only if the publisher's connection outlives it.
+// Unroutable jobs without such a reading have their own row in the report, and are not checked. A job without an answer
+// may use up its attempts before any worker sees it, so the count of exhausted messages may include such jobs.
 type jobLedger struct {
 	ledger.Ledger[jobState]
 

@@ -115,9 +115,11 @@ var publishedPaths = []*jobPath{
 }
 
 var (
-	// tracePath is that of the jobs that workers publish.
+	// tracePath is that of the jobs that workers publish, with an edited header and a stack trace of 9 or 100 kB. The
+	// worker acknowledges the old job after the confirm.
 	tracePath = &jobPath{"with a stack trace, rejected into several queues", workQueue, reject, failedEnds}
-	// changingPath is that of the jobs with changingKey that are routed.
+	// changingPath is that of the jobs with changingKey that are routed. The others are nacked, returned or dropped,
+	// because that binding is made, stopped and removed in turn.
 	changingPath = handledIn("through a binding that changes", workQueue, ack)
 
 	jobPaths = slices.Concat(publishedPaths, []*jobPath{tracePath, changingPath})

@@ -24,6 +24,10 @@ const jobShare = 8
 
 // jobLoad is an AMQP application whose jobs take the error paths of jobPaths. Each node has two publishers, and a
 // worker for each of workedQueues.
+//
+// Meanwhile the application moves to a new client again and again, and its queues change their leaders. One binding and
+// one dead-letter route pass to the operator with a take-over. After the faults, the test removes the time to live that
+// holds the jobs which would circle by expiry alone.
 type jobLoad struct {
 	*application
 	rotation *rotation

@@ -27,6 +27,10 @@ const (
 
 // leverLoad is an AMQP application with poison messages and workers that hang, and the operator who deals with them.
 // Each node has a publisher with two message groups, and a worker.
+//
+// The operator keeps pausing the queue, closing its holders, and removing or moving what a search finds. No message may
+// be sent and delivered within one pause. At the end, each confirmed message must be acknowledged, counted as removed,
+// or in the target of the moves, once and in the order of its group.
 type leverLoad struct {
 	*application
 	ledger leverLedger

@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"io"
@@ -37,12 +38,14 @@ func main() {
 
 // commandLine runs the command. It returns no verdict for wrong flags, and for --plan.
 func commandLine(args []string, out, live io.Writer) (_ verdict.Verdict, err error) {
-	o := options{live: live}
+	o := options{live: live, loadMax: loadMaxDefault}
 	flags := flag.NewFlagSet("crash", flag.ExitOnError)
 	flags.IntVar(&o.nodes, "nodes", 3, "number of nodes: 1, 3, 5 or 7")
 	flags.IntVar(&o.queues, "queues", 20, "number of queues")
 	flags.DurationVar(&o.duration, "duration", 5*time.Minute, "duration of the load and the faults")
-	words := flags.String("faults", "kill,pause,restart", "comma-separated `KINDS` of fault: "+join(kinds)+"; or none")
+	words := flags.String("faults", "", "comma-separated `KINDS` of fault: "+join(kinds)+"; or none; the default is "+
+		"kill,pause,restart, and kill for one node")
+	flags.IntVar(&o.kills, "kills", 0, "with one node that is only killed, end the run after `N` kills")
 	flags.StringVar(&o.fs, "fs", "", "file system for the data directories: none, tmpfs, ext4 or xfs; the default is "+
 		"ext4 if a fault needs one")
 	flags.Uint64Var(&o.seed, "seed", rand.Uint64()>>16, "seed for the fault schedule and the load")
@@ -59,7 +62,11 @@ func commandLine(args []string, out, live io.Writer) (_ verdict.Verdict, err err
 	if err := flags.Parse(args); err != nil {
 		return "", err
 	}
-	if o.kinds, err = parse(*words); err != nil {
+	usual := "kill,pause,restart"
+	if o.nodes == 1 {
+		usual = "kill"
+	}
+	if o.kinds, err = parse(cmp.Or(*words, usual)); err != nil {
 		return "", err
 	}
 	if o.fs == "" && (o.has(powerOff) || o.has(diskfull)) {
@@ -79,6 +86,12 @@ func commandLine(args []string, out, live io.Writer) (_ verdict.Verdict, err err
 		return "", err
 	}
 	o.possible(live)
+	if o.kills < 0 || (o.kills > 0 && !o.isSingle()) {
+		return "", errors.New("--kills takes a positive number, and needs --nodes 1 with no other fault or workload")
+	}
+	if *plan && o.isSingle() {
+		return "", errors.New("--plan: one node that is only killed has no schedule")
+	}
 	o.again = o.repeat()
 	if *plan {
 		for _, f := range schedule(o.seed, o.nodes, o.duration, o.kinds) {
@@ -113,7 +126,8 @@ func commandLine(args []string, out, live io.Writer) (_ verdict.Verdict, err err
 	return res.verdict(), nil
 }
 
-// verdict judges the run. With --break, it passes if the disabled rule was noticed.
+// verdict judges the run. It passes if no rule was violated, and every queue recovered and was drained within --heal of
+// the last fault. It is inconclusive if something is unchecked. With --break, it passes if the disabled rule was noticed.
 func (res *result) verdict() verdict.Verdict {
 	if res.o.broken != "" {
 		return verdict.Of(!res.failed(), false)
@@ -141,6 +155,9 @@ func (o *options) repeat() string {
 	text := fmt.Sprintf("go run ./fuzz/crash --nodes %d --faults %s --fs %s", o.nodes, join(o.kinds), o.fs)
 	if o.jobs {
 		text += " --jobs"
+	}
+	if o.kills > 0 {
+		text += fmt.Sprint(" --kills ", o.kills)
 	}
 	if o.redo > 0 {
 		text += fmt.Sprint(" --redo ", o.redo)
@@ -220,7 +237,7 @@ func join(list []kind) string {
 }
 
 func parse(words string) (list []kind, err error) {
-	if words == "none" || words == "" {
+	if words == "none" {
 		return nil, nil
 	}
 	for _, w := range strings.Split(words, ",") {

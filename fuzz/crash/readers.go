@@ -13,6 +13,15 @@ import (
 )
 
 // readerLoad is the load on the queues with history.
+//
+// These are a stream and a work queue with 1 MiB of history, and a written stream if the run has written queues. Each
+// has a named reader, one that waits at the end, and one that cuts overtake.
+//
+//   - A position has one body, for the producer and all readers.
+//   - Offsets are consecutive unless a cut is reported.
+//   - No cut leaves less than the limit.
+//   - A named reader begins at its stored position.
+//   - Only a written stream may report replaced messages, and none may report lost ones.
 type readerLoad struct {
 	r      *run
 	client *client.Client

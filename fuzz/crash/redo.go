@@ -10,6 +10,8 @@ import (
 )
 
 // redoNodes returns the nodes that have the setting redo.
+//
+// The run fails if one of them never uses its redo file. The report counts the starts that replayed records.
 func (r *run) redoNodes() []*node { return r.nodes[len(r.nodes)-r.o.redo:] }
 
 // configureRedo is testbed.Options.Configure.

@@ -15,6 +15,7 @@ import (
 // result is a run that has ended, with its outcome.
 type result struct {
 	*run
+	single     *single // nil unless the run isSingle
 	counts     checker.Counted
 	compressed int           // queues whose disks were checked for compressed bodies
 	replays    int           // starts that found records in a redo file
@@ -69,15 +70,20 @@ func (r *run) finish() (*result, error) {
 	}
 	res.replays = r.checkRedo()
 	res.compressed = r.checkCompression(r.dumpDisks(checker.AtStop, checker.Now()))
+	return res, r.conclude(res, total)
+}
+
+// conclude ends the check of the history, and paints the run.
+func (r *run) conclude(res *result, total time.Duration) error {
 	if err := r.history.Flush(); err != nil {
-		return nil, err
+		return err
 	}
 	res.counts = r.history.Counted()
 	r.history.WithChecker(func(c *checker.Checker) { res.report = c.Finish() })
 	if r.noticed == 0 {
 		r.noticed = r.now() // only the end showed it, if anything did
 	}
-	return res, r.paint(res, total)
+	return r.paint(res, total)
 }
 
 // paint writes the picture and the list of faults.
@@ -102,10 +108,38 @@ func (res *result) violations() int {
 }
 
 // table summarizes the run.
+//
+// The first table has the counts taken during the run. With --jobs, a table of their paths follows. The last says how
+// often the history's checker has applied each rule, and found it violated:
+//
+//   - Confirmed publishes got the requested evidence. This includes accepted, which needs no commit.
+//   - A message to an exchange counts as partial or indeterminate by the first of these outcomes that it had. The counts
+//     of publishes include each copy.
+//   - Q2 counts the confirmed or delivered messages that were unsettled when their queue was audited at the end, and so
+//     had to be present. Other rules cover settled messages.
+//   - Q5b requires a consumer's first deliveries of each priority to be in order. It excuses a message that another
+//     subscription may have withdrawn, or whose first delivery a power cut undid. Both have their first attempt again.
+//   - Q12 checks linearizability, which takes exponential time. It is applied only to the short-lived queues.
 func (res *result) table() string {
 	var b strings.Builder
 	w := tabwriter.NewWriter(&b, 0, 8, 2, ' ', 0)
 	row := func(format string, args ...any) { fmt.Fprintf(w, format+"\n", args...) }
+	if res.single != nil {
+		res.single.rows(row, res.counts)
+	} else {
+		res.rows(row)
+	}
+	row("violations\t%d", res.violations())
+	_ = w.Flush() // a strings.Builder cannot fail
+	if res.jobs != nil && res.jobs.report.sent > 0 {
+		b.WriteString("\n" + res.jobs.report.table())
+	}
+	return b.String() + "\n" + res.report.Table()
+}
+
+// rows writes the first table of the report. A message is acknowledged if its commit was answered, also below the
+// requested evidence.
+func (res *result) rows(row func(format string, args ...any)) {
 	c := res.counts
 	row("seed, nodes, queues, file system\t%d, %d, %d, %s", res.o.seed, res.o.nodes, res.o.queues, res.o.fs)
 	row("messages sent\t%d", c.Published)
@@ -158,10 +192,4 @@ func (res *result) table() string {
 	}
 	row("unexpected exits and failed starts\t%d", len(res.problems))
 	row("late recoveries\t%d", len(res.lates)+len(res.report.Liveness))
-	row("violations\t%d", res.violations())
-	_ = w.Flush() // a strings.Builder cannot fail
-	if res.jobs != nil && res.jobs.report.sent > 0 {
-		b.WriteString("\n" + res.jobs.report.table())
-	}
-	return b.String() + "\n" + res.report.Table()
 }

@@ -42,6 +42,13 @@ type options struct {
 	leftOut       []string // the faults that cannot be injected, with the reasons
 	broken        string   // the disabled safety rule, if any
 	again         string   // the command that repeats it
+
+	// Only a run that isSingle uses these.
+	kills   int           // end the run before its duration; 0 for no limit
+	loadMax time.Duration // the longest time under load before a kill
+	// tamper modifies the data directory between a kill and the next start, to prove that loss is detected. Optional.
+	tamper func(data string, kills int) error
+	record func(*checker.Line) // receives every event in order; optional
 }
 
 // run is one test of one cluster.
@@ -107,7 +114,7 @@ func attackAll(ctx context.Context, o options) (res *result, err error) {
 		return nil, err
 	}
 	plan := o.plan
-	if plan == nil {
+	if plan == nil && !o.isSingle() {
 		plan = schedule(o.seed, o.nodes, o.duration, o.kinds)
 	}
 	var text strings.Builder
@@ -119,11 +126,21 @@ func attackAll(ctx context.Context, o options) (res *result, err error) {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, r.cleanUp(err == nil && !res.failed())) }()
-	judge := checker.New(checker.Options{HealMax: o.heal, LinearMax: linearMax, LinearTime: linearTime, Pictures: r.dir})
-	if r.history, err = checker.NewRecorder(filepath.Join(r.dir, "history"), "run", judge, nil); err != nil {
+	checks := checker.Options{HealMax: o.heal, LinearMax: linearMax, LinearTime: linearTime, Pictures: r.dir}
+	if o.isSingle() {
+		checks = singleChecks
+	}
+	r.history, err = checker.NewRecorder(filepath.Join(r.dir, "history"), "run", checker.New(checks), o.record)
+	if err != nil {
 		return nil, err
 	}
 	if err := r.build(); err != nil {
+		return nil, err
+	}
+	if o.isSingle() {
+		return r.attackSingle(ctx)
+	}
+	if err := r.start(); err != nil {
 		return nil, err
 	}
 	if err := r.load(ctx, plan); err != nil {
@@ -132,7 +149,7 @@ func attackAll(ctx context.Context, o options) (res *result, err error) {
 	return r.finish()
 }
 
-// build creates the network, the disks and the nodes, and starts the nodes.
+// build creates the network, the disks and the nodes.
 func (r *run) build() (err error) {
 	o := testbed.Options{Bin: r.o.bin, Dir: r.dir, Nodes: r.o.nodes, Messages: r.o.jobs} // the operator searches
 	if r.closing, err = closesReplicas(r.o.bin); err != nil {
@@ -144,6 +161,9 @@ func (r *run) build() (err error) {
 	}
 	if o.AMQP, err = hasAMQP(r.o.bin); err != nil {
 		return err
+	}
+	if r.o.isSingle() { // it has the node file of a user with one node
+		o = testbed.Options{Bin: r.o.bin, Dir: r.dir, Nodes: 1, Standalone: true}
 	}
 	if r.o.has(bitflip) {
 		o.Scrub = scrubEvery
@@ -179,6 +199,11 @@ func (r *run) build() (err error) {
 	if r.fragile = -1; r.o.has(bitflip) || r.o.has(rollback) || r.o.has(emptied) {
 		r.fragile = fragileOf(r.o.seed, r.o.nodes)
 	}
+	return nil
+}
+
+// start starts the nodes, and waits until they are ready.
+func (r *run) start() error {
 	for _, s := range r.nodes {
 		if err := r.launch(s); err != nil {
 			return err
@@ -326,6 +351,14 @@ func (r *run) faultBegan(b *bar) {
 
 // cleanUp ends the processes and removes the mounts and namespaces. After a successful run without --keep it also
 // removes all files except the picture, the schedule and the list of faults.
+//
+// After a failure these files stay:
+//
+//   - history/ has the events as JSON lines. `go run ./fuzz/history DIR` checks them again.
+//   - schedule has the planned faults and the command that repeats them, and faults has those that happened.
+//   - n1.out and so on have the output of each node.
+//   - data-n1 and so on, or disks/, have the data directories.
+//   - weida is the binary that ran.
 func (r *run) cleanUp(good bool) (err error) {
 	r.stopApplications()
 	if r.readers != nil {

@@ -15,16 +15,32 @@ type kind string
 
 // The kinds. Each is a word of --faults.
 const (
-	kill      kind = "kill"      // kill -9
-	pause     kind = "pause"     // SIGSTOP, and SIGCONT when it is over
-	restart   kind = "restart"   // a clean shutdown and a start
-	powerOff  kind = "powercut"  // of the device below the data directory, and the process with it
-	bitflip   kind = "bitflip"   // one bit of one file, of a running or a stopped node, or the file itself
-	diskfull  kind = "diskfull"  // the disk has no free space
-	rollback  kind = "rollback"  // the data directory is temporarily replaced by an older copy
-	emptied   kind = "emptied"   // the data directory is temporarily empty
-	limits    kind = "limits"    // hardly any descriptors, or little memory
-	partition kind = "partition" // some are cut off from the others, in one or in both directions, or packets are lost
+	// kill sends SIGKILL to one node, a majority or all nodes.
+	kill kind = "kill"
+	// pause stops processes with SIGSTOP, and continues them when it is over.
+	pause kind = "pause"
+	// restart shuts nodes down cleanly, and starts them again.
+	restart kind = "restart"
+	// powerOff cuts the power of one node, a majority or all nodes. None, some or all of the unflushed sectors survive.
+	// On xfs the unit is a 4 KiB block, because xfs does not always mount with a torn block. Half of the cuts also
+	// remove the node's watermark file, as a reboot does. It needs root, FUSE, loop devices, and --fs ext4 or xfs.
+	powerOff kind = "powercut"
+	// bitflip flips one bit in one file of the fragile node. If that node is stopped, a file may also lose its end or
+	// all of its contents.
+	bitflip kind = "bitflip"
+	// diskfull leaves a disk without free space for a while. It needs root, and --fs tmpfs, ext4 or xfs.
+	diskfull kind = "diskfull"
+	// rollback temporarily replaces the fragile node's data directory by a copy that is one start older. The cluster
+	// must not accept that process as the node: the registration must not change, and the process must wait or exit
+	// with the status displaced.
+	rollback kind = "rollback"
+	// emptied is rollback with an empty directory, which has the node's key or not.
+	emptied kind = "emptied"
+	// limits temporarily leaves a node few spare file descriptors, or little memory through GOMEMLIMIT.
+	limits kind = "limits"
+	// partition cuts nodes off from others, with or without their clients, in one or both directions, or with one node
+	// that both sides reach. It may instead lose up to 30 % of the packets. It needs root, ip and iptables.
+	partition kind = "partition"
 )
 
 // kinds are all of them, in the order in which they are shown.

@@ -15,6 +15,9 @@ import (
 
 // withWritten reports whether a run has written queues. After a power cut a written queue waits for a damaged replica
 // until an operator gives that up.
+//
+// Written queues may lose confirmed messages when a majority of their replicas loses power. The checker then requires a
+// data-loss event that covers each one.
 func (o *options) withWritten() bool { return !o.has(bitflip) || !o.has(powerOff) }
 
 // durability returns the durability with which the slot's queues are created.

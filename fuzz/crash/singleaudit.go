@@ -18,10 +18,10 @@ import (
 
 // audit pauses the workers and records the contents of every queue. The workers stay paused. It returns the number of
 // messages in each queue, which is 0 for one that is being deleted.
-func (r *run) audit(final bool) (map[checker.Queue]int, error) {
+func (r *single) audit(final bool) (map[checker.Queue]int, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), workMax)
 	defer cancel()
-	if !r.load.Pause(ctx) {
+	if !r.clients.Pause(ctx) {
 		return nil, errors.New("STUCK: a worker did not pause although the node is up")
 	}
 	if err := r.until(ctx, "clients are still connected", func() (bool, error) {
@@ -36,7 +36,7 @@ func (r *run) audit(final bool) (map[checker.Queue]int, error) {
 	}
 	defer c.Close()
 	held := make(map[checker.Queue]int)
-	for _, s := range plans {
+	for _, s := range managedQueues {
 		now, err := r.stableQueue(ctx, s.name, final)
 		if err != nil {
 			return nil, err
@@ -56,7 +56,7 @@ func (r *run) audit(final bool) (map[checker.Queue]int, error) {
 }
 
 // until polls a condition. what describes the state in which the condition is still false.
-func (r *run) until(ctx context.Context, what string, so func() (bool, error)) error {
+func (r *single) until(ctx context.Context, what string, so func() (bool, error)) error {
 	for {
 		ok, err := so()
 		if err != nil || ok {
@@ -70,7 +70,7 @@ func (r *run) until(ctx context.Context, what string, so func() (bool, error)) e
 
 // stableQueue waits until the queue of a name is ready or gone, and returns its resource or nil. Unless final, it also
 // returns a queue that is being deleted.
-func (r *run) stableQueue(ctx context.Context, name string, final bool) (now *checker.Resource, err error) {
+func (r *single) stableQueue(ctx context.Context, name string, final bool) (now *checker.Resource, err error) {
 	err = r.until(ctx, "queue "+name+" is neither ready nor gone", func() (_ bool, err error) {
 		switch now, err = r.lookup(ctx, name); {
 		case err != nil:
@@ -85,7 +85,7 @@ func (r *run) stableQueue(ctx context.Context, name string, final bool) (now *ch
 	return now, err
 }
 
-func (r *run) auditOne(ctx context.Context, c *client.Client, p checker.Queue, final bool) (int, error) {
+func (r *single) auditOne(ctx context.Context, c *client.Client, p checker.Queue, final bool) (int, error) {
 	// Unsubscribe goes through the queue's log, so it returns after all earlier commands are applied.
 	err := r.until(ctx, "queue "+p.Name+" is ready but does not accept clients", func() (bool, error) {
 		err := c.Unsubscribe(ctx, p.Name, "nobody")
@@ -122,7 +122,7 @@ func (r *run) auditOne(ctx context.Context, c *client.Client, p checker.Queue, f
 }
 
 // last audits the queues and verifies the stopped node's files, both before and after draining the queues.
-func (r *run) last() error {
+func (r *single) last() error {
 	if err := r.start(false); err != nil {
 		return err
 	}
@@ -146,12 +146,11 @@ func (r *run) last() error {
 	if held, err = r.audit(true); err != nil {
 		return err
 	}
-	r.report()
 	return errors.Join(r.node.Stop(), r.verify(len(held)))
 }
 
 // verifyFiles runs `weida log verify` on the stopped or killed node, which must find no damage.
-func (r *run) verifyFiles() (sum wal.Verified, err error) {
+func (r *single) verifyFiles() (sum wal.Verified, err error) {
 	out, err := exec.Command(r.cluster.Bin, "log", "verify", r.node.Dir, "-o", "json").CombinedOutput()
 	if err != nil {
 		return sum, fmt.Errorf("log verify: %w\n%s", err, out)
@@ -167,7 +166,7 @@ func (r *run) verifyFiles() (sum wal.Verified, err error) {
 }
 
 // verify verifies the files and checks that they hold the control group and the given number of queues.
-func (r *run) verify(queues int) error {
+func (r *single) verify(queues int) error {
 	sum, err := r.verifyFiles()
 	if err == nil && sum.Groups != queues+1 {
 		err = fmt.Errorf("log verify: found %d groups, but the registry has %d queues: %+v", sum.Groups, queues, sum)
@@ -176,7 +175,7 @@ func (r *run) verify(queues int) error {
 }
 
 // drain accepts the given number of messages from a queue that has no other consumer.
-func (r *run) drain(ctx context.Context, q checker.Queue, count int) error {
+func (r *single) drain(ctx context.Context, q checker.Queue, count int) error {
 	if count == 0 {
 		return nil
 	}

@@ -15,10 +15,29 @@ import (
 	"weida/workload/checker/load"
 )
 
+// managedQueue says what a manager does with the queues of a name.
+type managedQueue struct {
+	name       string
+	durability string
+	limits     bool // limits are set, changed and removed
+	purges     bool
+	recreate   bool // the queue is deleted and created again
+}
+
+// managedQueues are the queues of a single node.
+var managedQueues = []managedQueue{
+	{name: "steady", durability: "flushed"},
+	{name: "written", durability: "written", purges: true},
+	{name: "purged", durability: "flushed", purges: true},
+	{name: "limited", durability: "flushed", limits: true},
+	{name: "recreated", durability: "flushed", recreate: true, purges: true},
+	{name: "recreated-limited", durability: "flushed", recreate: true, limits: true},
+}
+
 // manager is the only worker that creates, changes, purges and deletes the queues of its name.
 type manager struct {
-	plan
-	r     *run
+	managedQueue
+	r     *single
 	slot  load.Slot
 	rng   *rand.Rand
 	steps int // until the next deletion
@@ -193,7 +212,7 @@ func (g *manager) purge(ctx context.Context, q checker.Queue) {
 }
 
 // lookup reads and records the resource of a name, which is nil if there is none.
-func (r *run) lookup(ctx context.Context, name string) (*checker.Resource, error) {
+func (r *single) lookup(ctx context.Context, name string) (*checker.Resource, error) {
 	found, err := r.node.API.Get(ctx, control.KindQueue, name)
 	if err != nil && !testbed.NotFound(err) {
 		return nil, err

@@ -178,7 +178,7 @@ func lowerVersion(_ *recorded, _ int, e *checker.Lookup) []checker.Event {
 }
 
 func violations(list []checker.Event) []checker.Violation {
-	c := checker.New(checkOptions)
+	c := checker.New(singleChecks)
 	for i, e := range list {
 		c.Add(&checker.Line{T: checker.Time(i + 1), Event: e})
 	}
