@@ -1,22 +1,17 @@
-// Command bench measures weida against simple baselines that run on the same disk, interleaved with it. It refuses
-// in-memory file systems, and any failed call ends the run. The comment of each package gives its method.
+// Command bench starts clusters on this machine and measures them.
 //
-// Each subject has a package in bench/internal, which implements runner.Benchmark. These packages are shared:
+// `bench sweep` compares the throughput of brokers. It only starts their nodes: `weida bench` makes the load and the
+// rates. Every other command is a row of the table in bench/internal/scenario, which is where to add one.
 //
-//	runner   flags, the directory of a run, disk probes, imitated volumes and child processes
-//	report   the results as text and as JSON, and the targets
-//	cluster  nodes on the test bed, the steps of a trial, messages and resource use
-//	harness  the processes that run one broker each, and the load of a stream
-//	drivers  weida and RabbitMQ for weida/workload/load; JetStream is the module in bench/nats
-//	amqp     the AMQP clients of several subjects
+// The nodes are processes of the weida binary, on loopback and on a real disk. File systems in memory are refused. Any
+// failed call ends a run, and no figure is taken after it. An interrupted run removes its processes and its files.
 //
-// # Add a benchmark
+// These packages in bench/internal are shared:
 //
-// The package bench/internal/catchup is a small example.
+//	runner   the flags, the directory, the programs and the imitated volumes of a run
+//	report   the figures as text and as JSON
+//	cluster  the nodes of weida, JetStream and RabbitMQ, their resource use, and `weida bench` on them
+//	traffic  the AMQP clients of ordinary applications
 //
-//  1. Write a type with the methods Declare, for its help and its flags, and Measure. cluster.WithTrial gives it nodes.
-//  2. Report single numbers with Figure, and targets with AtLeast, AtMost or Below. For other results, give the type
-//     exported fields, which become keys of -o json, and the method WriteText.
-//  3. Add it to the list in bench/main.go, and a small run to bench/bench_test.go. Tests that start nodes belong there,
-//     because the nodes are that test binary.
+// The module in bench/nats only fixes the version of nats-server, so that weida does not depend on it.
 package main

@@ -62,6 +62,9 @@ func newBench() *cobra.Command {
 	f.StringArrayVar(&text.rivals, "rival", nil, "also measure the broker at this `URL`, or at these with commas between "+
 		"them; may be repeated")
 	f.StringVar(&text.plot, "plot", "", "also draw the rates as SVG in this `FILE`")
+	f.BoolVar(&o.Disposable, "disposable", false, "the brokers exist only for this run")
+	f.StringSliceVar(&o.Listeners, "disposable-amqp", nil, "`URLS` of the nodes' AMQP listeners, which then get the load")
+	_ = errors.Join(f.MarkHidden("disposable"), f.MarkHidden("disposable-amqp")) // the flags exist
 	clean := cleanFlag(cmd)
 	return runWithOutput(cmd, func(args []string, asJSON bool) error {
 		if len(args) > 0 { // they are not repeated, because one may be a URL with a password
@@ -95,8 +98,8 @@ func newBench() *cobra.Command {
 func (f *benchFlags) read(o *bench.Options) (err error) {
 	for _, text := range f.queues {
 		n, err := input.ParseUint(strings.TrimSpace(text))
-		if err != nil || n < 1 || n > bench.QueuesMax {
-			return fmt.Errorf("--queues has %q; it takes numbers from 1 to %d, with commas between them", text, bench.QueuesMax)
+		if err != nil || n < 1 || n > uint64(o.QueuesMax()) {
+			return fmt.Errorf("--queues has %q; it takes numbers from 1 to %d, with commas between them", text, o.QueuesMax())
 		}
 		o.Queues = lists.AppendNew(o.Queues, int(n))
 	}
@@ -142,6 +145,8 @@ func checkBenchFlags(cmd *cobra.Command, o bench.Options) error {
 		return errors.New("--rate sends without waiting for answers, so it takes no --in-flight")
 	case o.Duration < 100*time.Millisecond || o.Warm < 0:
 		return errors.New("--duration has to be at least 100ms, and --warm-up at least 0")
+	case o.Listeners != nil && !o.Disposable:
+		return errors.New("--disposable-amqp needs --disposable")
 	case o.Runs < 1:
 		return errors.New("--runs has to be at least 1")
 	}

@@ -14,10 +14,6 @@ const poolBytes = 4 * BodyMax
 
 // source returns the function that gives a sender its body number k. It makes all bodies before it returns.
 func (s Spec) source() func(k int64) []byte {
-	if s.JSON {
-		pool := JSONBodies(s.Bytes, poolBytes/s.Bytes)
-		return func(k int64) []byte { return pool[k%int64(len(pool))] }
-	}
 	all, size := random(), int64(s.Bytes)
 	return func(k int64) []byte { return all[k%(poolBytes/size)*size:][:size:size] }
 }

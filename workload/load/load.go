@@ -14,18 +14,21 @@ import (
 
 // The defaults of Spec.InFlight, and the body size from which the second applies.
 const (
-	InFlightSmall = 256
+	inFlightSmall = 256
 	inFlightLarge = 32
-	LargeBodyMin  = 16 << 10
+	largeBodyMin  = 16 << 10
 )
+
+// MarkLine is what `weida bench --disposable` writes to standard error at the start and at the end of a measured part.
+const MarkLine = "mark"
 
 // InFlightMax limits Spec.InFlight.
 const InFlightMax = 1 << 16
 
 // InFlightFor returns the default of Spec.InFlight for a body size.
 func InFlightFor(bytes int) int {
-	if bytes < LargeBodyMin {
-		return InFlightSmall
+	if bytes < largeBodyMin {
+		return inFlightSmall
 	}
 	return inFlightLarge
 }
@@ -39,20 +42,16 @@ func WarmUpFor(queues int, base time.Duration) time.Duration {
 // Spec describes one pass.
 type Spec struct {
 	Bytes    int  // of each body
-	JSON     bool // the bodies are those of JSONBodies, and not incompressible bytes
-	InFlight int  // unanswered messages over all queues; 0 leaves the limit to each producer's default window
+	InFlight int  // unanswered messages over all queues; 0 in an open loop
 	Consume  bool // each queue has a consumer that settles every message
 
-	// Window and Rate need an InFlight of 0. Only weidaload supports Window.
-	Window int     // replaces each producer's default window; latency then starts when the client accepts a message
-	Rate   float64 // selects an open loop, which sends so many messages a second whether or not they are answered
+	Rate float64 // selects an open loop, which sends so many messages a second whether or not they are answered
 
 	Warm     time.Duration // load before the measured part
 	Duration time.Duration // of the measured part
 	// MessagesMax, unless it is 0, limits the messages of the pass. The warm-up and each half of the measured part end
 	// early when they have had three tenths of them.
 	MessagesMax int64
-	Profile     string // if set, a driver that can write CPU profiles begins their paths with it
 }
 
 // Result holds the figures of one pass.
@@ -62,7 +61,6 @@ type Result struct {
 	Took      time.Duration
 	P50, P99  time.Duration // from the time when a message may be sent to its acknowledgement
 	Mean, Max time.Duration
-	PerRound  float64 // messages per flush round of one node; 0 if the broker does not count rounds
 	Drift     float64 // the rate of the second half divided by that of the first
 }
 
@@ -82,7 +80,6 @@ type Cluster interface {
 type Events struct {
 	Settled func() // a consumer has read a whole body and accepted the message
 	Failed  func(error)
-	Timed   func(time.Duration) // in a pass with a Window: a message's latency, as its producer has measured it
 }
 
 // Session holds the producers and consumers of one pass.
@@ -91,19 +88,15 @@ type Session interface {
 	// the broker acknowledged the message as replicated.
 	Send(ctx context.Context, queue int, body []byte, done func(error)) error
 	// Verify asks the nodes whether they stored exactly the published messages, and whether they stored a settle for each
-	// one if the pass has consumers. It returns the mean flush rounds of a node since Open, or 0 if they are not counted.
-	Verify(ctx context.Context, published int64) (rounds float64, err error)
+	// one if the pass has consumers.
+	Verify(ctx context.Context, published int64) error
 	// Close closes the producers and consumers.
 	Close() error
 }
 
-// Count returns how much a counter of messages rises in d. It goes on after d until the rise is at least least, so a
-// machine that stalls for all of d gives a low rate instead of none. It fails if the counter stands still for a minute.
-func Count(ctx context.Context, d time.Duration, least int64, counter func() int64) (Result, error) {
-	return countUntil(ctx, d, nil, least, counter)
-}
-
-// countUntil is Count whose d also ends when early yields a value.
+// countUntil returns how much a counter of messages rises in d, or until early yields a value. It then goes on until
+// the rise is at least least, so a machine that stalls for all of d gives a low rate instead of none. It fails if the
+// counter stands still for a minute.
 func countUntil(ctx context.Context, d time.Duration, early <-chan struct{}, least int64, counter func() int64) (
 	r Result, err error,
 ) {

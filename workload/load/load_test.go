@@ -12,7 +12,7 @@ func TestCountWaitsWhileTheCounterRises(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			began := time.Now()
 			counter := func() int64 { return min(200, int64(time.Since(began).Seconds())) }
-			r, err := Count(t.Context(), time.Second, least, counter)
+			r, err := countUntil(t.Context(), time.Second, nil, least, counter)
 			if r.Messages != min(least, 200) || r.Took.Truncate(time.Second) != want || (err == nil) != (least <= 200) {
 				t.Errorf("at least %d: %d messages in %v: %v", least, r.Messages, r.Took, err)
 			}

@@ -22,8 +22,6 @@ const (
 	streamedMin = 64 << 10
 	// timeout limits each wait for the broker.
 	timeout = time.Minute
-	// windowsMin is how many windows of messages a pass with a Window needs to have a rate.
-	windowsMin = 4
 	// warmUpMax limits the messages for which a warm-up waits.
 	warmUpMax = 20_000
 )
@@ -36,7 +34,7 @@ type pass struct {
 	session Session
 	fail    context.CancelCauseFunc
 
-	// turns has one channel per sender, which holds the messages to send next. It is nil without a limit in flight.
+	// turns has one channel per sender, which holds the messages to send next. It is nil in an open loop.
 	turns []chan turn
 	// backlog holds one element per unsettled message. It is nil without consumers.
 	backlog chan struct{}
@@ -70,7 +68,7 @@ func Run(ctx context.Context, c Cluster, queues int, s Spec, mark func() error) 
 	if s.Consume {
 		p.backlog = make(chan struct{}, s.InFlight+backlogMax)
 	}
-	if p.session, err = c.Open(ctx, s, Events{Settled: p.settle, Failed: fail, Timed: p.recordLatest}); err != nil {
+	if p.session, err = c.Open(ctx, s, Events{Settled: p.settle, Failed: fail}); err != nil {
 		return r, err
 	}
 	defer func() {
@@ -83,7 +81,7 @@ func Run(ctx context.Context, c Cluster, queues int, s Spec, mark func() error) 
 	r, err = p.measure(ctx, mark)
 	stop()
 	if err == nil {
-		r.PerRound, err = p.finish(ctx)
+		err = p.finish(ctx)
 		p.summarize(&r)
 	}
 	if cause := context.Cause(ctx); cause != nil {
@@ -137,12 +135,9 @@ func (p *pass) schedule(queue int) { p.turns[queue%len(p.turns)] <- turn{queue, 
 
 // next waits until a sender may send its message number k. It returns false when ctx has ended.
 func (p *pass) next(ctx context.Context, sender int, k int64) (t turn, ok bool) {
-	switch {
-	case p.pace != nil:
+	if p.pace != nil {
 		t = turn{sender, p.pace.await(ctx, sender, k)}
-	case p.turns == nil:
-		t = turn{sender, time.Now()}
-	default:
+	} else {
 		select {
 		case t = <-p.turns[sender]:
 		case <-ctx.Done():
@@ -183,9 +178,7 @@ func (p *pass) answer(queue int, began time.Time, err error) {
 		p.fail(fmt.Errorf("publish to queue %d: %w", queue+1, err))
 		return
 	}
-	if p.spec.Window == 0 {
-		p.record(began)
-	}
+	p.record(began)
 	earlier := int(p.acknowledged.Add(1) - 1)
 	if p.turns != nil {
 		p.schedule((earlier + p.spec.InFlight) % p.queues)
@@ -206,8 +199,6 @@ func (p *pass) record(since time.Time) {
 		_ = p.latency.RecordValue(min(now.Sub(since), timeout).Microseconds()) // cannot fail: the value is clamped
 	}
 }
-
-func (p *pass) recordLatest(latency time.Duration) { p.record(time.Now().Add(-latency)) }
 
 // recordUnsent counts the messages of an open loop that a sender was too late for, from its number k on. Each counts
 // with the time that it has waited so far.
@@ -260,12 +251,12 @@ func (p *pass) measure(ctx context.Context, mark func() error) (r Result, err er
 
 // countHalves counts the messages of the measured part, and compares its halves.
 func (p *pass) countHalves(ctx context.Context) (Result, error) {
-	half, least := p.spec.Duration/2, max(1, windowsMin*int64(p.spec.Window)/2)
-	first, err := countUntil(ctx, half, p.partEnded, least, p.completed)
+	half := p.spec.Duration / 2
+	first, err := countUntil(ctx, half, p.partEnded, 1, p.completed)
 	if err != nil {
 		return Result{}, err
 	}
-	second, err := countUntil(ctx, half, p.partEnded, least, p.completed)
+	second, err := countUntil(ctx, half, p.partEnded, 1, p.completed)
 	if err != nil {
 		return Result{}, err
 	}
@@ -290,8 +281,8 @@ func (p *pass) summarize(r *Result) {
 	r.Max = time.Duration(p.latency.Max()) * time.Microsecond
 }
 
-// finish waits for the remaining messages and has the nodes confirm the counts. It returns Result.PerRound.
-func (p *pass) finish(ctx context.Context) (float64, error) {
+// finish waits for the remaining messages and has the nodes confirm the counts.
+func (p *pass) finish(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	sent := p.sent.Load()
@@ -302,11 +293,7 @@ func (p *pass) finish(ctx context.Context) (float64, error) {
 		return nil
 	})
 	if err != nil {
-		return 0, err
+		return err
 	}
-	rounds, err := p.session.Verify(ctx, sent)
-	if err != nil || rounds == 0 {
-		return 0, err
-	}
-	return float64(sent) / rounds, nil
+	return p.session.Verify(ctx, sent)
 }

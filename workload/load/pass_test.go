@@ -59,9 +59,9 @@ func (b *fakeBroker) Send(_ context.Context, queue int, _ []byte, done func(erro
 	return nil
 }
 
-func (b *fakeBroker) Verify(_ context.Context, published int64) (float64, error) {
+func (b *fakeBroker) Verify(_ context.Context, published int64) error {
 	b.verified = published
-	return float64(published), b.verify
+	return b.verify
 }
 
 // TestRun checks the limit in flight, that every queue gets messages, and the count that the broker must confirm.
@@ -89,7 +89,7 @@ func TestRun(t *testing.T) {
 			if b.most != c.spec.InFlight || b.inFlight != 0 || slices.Min(b.perQueue) == 0 || b.verified != sent {
 				t.Errorf("%+v: %+v", c, b)
 			}
-			if marks != 2 || r.Messages == 0 || r.Messages >= sent || r.P99 != time.Millisecond || r.PerRound != 1 {
+			if marks != 2 || r.Messages == 0 || r.Messages >= sent || r.P99 != time.Millisecond {
 				t.Errorf("%+v: %d marks, %d sent, %+v", c, marks, sent, r)
 			}
 		})
@@ -204,7 +204,7 @@ func TestPacer(t *testing.T) {
 // A measurement goes on after its time until it has enough messages.
 func TestCountWaitsForMessages(t *testing.T) {
 	var asked int64
-	r, err := Count(t.Context(), 0, 3, func() int64 { asked++; return asked })
+	r, err := countUntil(t.Context(), 0, nil, 3, func() int64 { asked++; return asked })
 	if err != nil || r.Messages != 3 {
 		t.Errorf("%d messages and %v, want 3 and no error", r.Messages, err)
 	}

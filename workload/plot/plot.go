@@ -70,9 +70,9 @@ type Broker struct {
 // Point holds the brokers' rates for one load.
 type Point struct {
 	Queues, Bytes int
-	InFlight      int     // 0 is each producer's default window
+	InFlight      int     // 0 in an open loop
 	Offered       float64 // messages a second of an open loop, or 0
-	Consume, JSON bool
+	Consume       bool
 	Marks         []Mark
 }
 
@@ -166,14 +166,9 @@ func (p panel) labels() (title, subtitle, axis string) {
 	if first.Consume {
 		title = "Publish, deliver and settle"
 	}
-	if first.JSON {
-		title += " JSON"
-	}
 	flight := fmt.Sprintf("%d in flight", first.InFlight)
 	if first.Offered > 0 {
 		flight = fmt.Sprintf("%g offered a second", first.Offered)
-	} else if first.InFlight == 0 {
-		flight = "default producer window"
 	} else if last.InFlight != first.InFlight {
 		flight = fmt.Sprintf("%d or %d in flight", first.InFlight, last.InFlight)
 	}

@@ -1,23 +1,22 @@
-// Package cluster starts the nodes of a benchmark on the test bed, sends them messages, and measures their resource
+// Package cluster starts the nodes of weida and of its rivals, runs `weida bench` on them, and measures their resource
 // use.
 package cluster
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
-	"path/filepath"
 	"slices"
 	"time"
 
-	"weida/bench/internal/harness"
 	"weida/bench/internal/runner"
 	"weida/broker/api/adminclient"
 	"weida/broker/api/status"
 	"weida/broker/client"
 	"weida/broker/control"
+	"weida/broker/wire"
 	"weida/fuzz/testbed"
 	"weida/fuzz/testbed/relay"
 	"weida/fuzz/testbed/usage"
@@ -25,29 +24,17 @@ import (
 	"weida/workload/load"
 )
 
-// Spec describes a cluster.
+// Spec describes a cluster of weida. It has a node for each replica.
 type Spec struct {
 	Queues, Replicas int
-	Nodes            int                // 0 for as many as Replicas
-	Durability       control.Durability // empty for the default
-	Compression      control.Compression
-	Redo             bool // the nodes have a redo file; excludes Relayed and Configure
 	Deduplication    control.Deduplication
-	Stream           *control.HistoryLimits // makes the first queue a stream
-	Bin              string                 // a weida binary for the nodes; the default is this program
-	Balanced         bool                   // wait until the leaderships are spread evenly
-	AMQP             bool                   // each node has an AMQP listener
-	Relayed          bool                   // the nodes, and the clients of Connect, reach the nodes through a relay
-	Parent           string                 // WithTrial puts the cluster there; the default is the directory of the run
+	Balanced         bool           // wait until the leaderships are spread evenly
+	AMQP             bool           // each node has an AMQP listener
+	Relayed          bool           // the nodes, and the clients of connect, reach the nodes through a relay
+	Settings         map[string]any // further keys of the node files
 
-	// Configure and Data are the test bed's optional Configure and Data.
-	Configure func(*testbed.Node, testbed.NodeFile)
-	Data      func(node int, name string) string
-}
-
-// Setting returns a configure function that sets one key of the node files.
-func Setting[T any](key string, value T) func(*testbed.Node, testbed.NodeFile) {
-	return func(_ *testbed.Node, file testbed.NodeFile) { file[key] = value }
+	// Data is the test bed's optional Data.
+	Data func(node int, name string) string
 }
 
 // Cluster is a running cluster of the test bed.
@@ -56,57 +43,49 @@ type Cluster struct {
 	Spec    Spec
 	Admins  []*adminclient.Client // by node
 	URLs    []string              // by node: where an AMQP client logs in, if the spec has AMQP
-	Clients []*client.Client      // of Connect
+	clients []*client.Client      // of connect
 	Seeds   relayedSeeds
 	forget  func() // takes the cluster out of runner.Children
 }
 
 func QueueName(i int) string { return fmt.Sprintf("q%04d", i+1) }
 
-// Start starts the nodes in a new directory below parent, and creates the queues.
-func Start(ctx context.Context, parent string, spec Spec) (n *Cluster, err error) {
+// start starts nodes of the binary bin in a new directory below parent, and creates the queues.
+func start(ctx context.Context, bin, parent string, spec Spec) (n *Cluster, err error) {
 	n = &Cluster{Spec: spec}
-	o := testbed.Options{
-		Bin: cmp.Or(spec.Bin, runner.Self), Nodes: cmp.Or(spec.Nodes, spec.Replicas), Standalone: spec.Replicas == 1,
-		Configure: spec.Configure, Data: spec.Data, AMQP: spec.AMQP,
-	}
+	o := testbed.Options{Bin: bin, Nodes: spec.Replicas, Standalone: spec.Replicas == 1, Data: spec.Data, AMQP: spec.AMQP}
 	if o.Dir, err = os.MkdirTemp(parent, "nodes-"); err != nil {
 		return nil, err
 	}
-	if o.Data == nil {
-		o.Data = func(node int, name string) string { return harness.DataDir(parent, node, filepath.Join(o.Dir, name)) }
-	}
-	if spec.Relayed {
-		o.Configure = n.Seeds.configure
-	}
-	if spec.Redo {
-		o.Configure = Setting("redo", true)
+	o.Configure = func(_ *testbed.Node, file testbed.NodeFile) {
+		maps.Copy(file, spec.Settings)
+		if spec.Relayed {
+			n.Seeds.configure(file)
+		}
 	}
 	if n.Cluster, err = testbed.New(o); err != nil {
 		return nil, errors.Join(err, n.Seeds.close())
 	}
 	n.forget = runner.Children.Add(n.End)
 	for _, x := range n.Nodes {
-		if spec.Bin == "" {
-			x.ReadyText = " is ready at " // serveCommand prints only this line
-		}
 		n.Admins = append(n.Admins, adminclient.New(x.Admin))
 	}
 	t := &Trial{Ctx: ctx, Cluster: n, Err: n.Seeds.err}
 	t.Do(func() error { return n.Start(n.Nodes...) })
-	t.Do(func() error { return n.CreateQueues(ctx, spec.Queues) })
+	t.Do(func() error { return n.AwaitHealthy(ctx) })
+	t.Do(func() error { return n.AddQueues(ctx, 0, spec.Queues) })
 	t.AwaitLeaders()
 	if spec.AMQP {
 		n.URLs = Get(t, func() ([]string, error) { return n.amqpURLs(ctx) })
 	}
 	if t.Err != nil {
-		return nil, errors.Join(t.Err, n.Remove())
+		return nil, errors.Join(t.Err, n.remove())
 	}
 	return n, nil
 }
 
-// Connect connects a client that tries a given node first, and that ends with the cluster.
-func (n *Cluster) Connect(ctx context.Context, first int) (*client.Client, error) {
+// connect connects a client that tries a given node first, and that ends with the cluster.
+func (n *Cluster) connect(ctx context.Context, first int) (*client.Client, error) {
 	o := n.ClientOptions()
 	if n.Spec.Relayed {
 		o.Addrs = []string{n.Seeds.Network.Addr(0), n.Seeds.Network.Addr(1), n.Seeds.Network.Addr(2)}
@@ -114,15 +93,15 @@ func (n *Cluster) Connect(ctx context.Context, first int) (*client.Client, error
 	o.Addrs = slices.Concat(o.Addrs[first:], o.Addrs[:first])
 	c, err := client.Dial(ctx, o)
 	if err == nil {
-		n.Clients = append(n.Clients, c)
+		n.clients = append(n.clients, c)
 	}
 	return c, err
 }
 
-// Remove kills the nodes and removes their files. It returns the last output of each node that had exited by itself.
-func (n *Cluster) Remove() (err error) {
+// remove kills the nodes and removes their files. It returns the last output of each node that had exited by itself.
+func (n *Cluster) remove() (err error) {
 	defer n.forget()
-	for _, c := range n.Clients {
+	for _, c := range n.clients {
 		c.Close()
 	}
 	for i, x := range n.Nodes {
@@ -151,27 +130,15 @@ func (n *Cluster) Await(ctx context.Context, timeout time.Duration, check func()
 	})
 }
 
-// CreateQueues creates queues up to the given count as `weida apply --wait` does: it applies 64 at a time, and then
-// waits until none is pending.
-func (n *Cluster) CreateQueues(ctx context.Context, queues int) error {
-	return n.AddQueues(ctx, 0, queues)
-}
-
-// AddQueues is CreateQueues for a cluster that has some of the queues.
+// AddQueues creates the queues from present up to the given count, as `weida apply --wait` does. It applies 64 at a
+// time, and then waits until none is pending.
 func (n *Cluster) AddQueues(ctx context.Context, present, queues int) error {
 	api := n.Admins[0]
-	spec := control.QueueSpec{
-		Replicas: n.Spec.Replicas, Durability: n.Spec.Durability, Compression: n.Spec.Compression,
-		Deduplication: n.Spec.Deduplication,
-	}
+	spec := control.QueueSpec{Replicas: n.Spec.Replicas, Deduplication: n.Spec.Deduplication}
 	defer api.Close() // its connections would count towards the node's memory
 	const batch = adminclient.ParallelMax
 	for from := present; from < queues; from += batch {
 		err := load.ForEach(min(batch, queues-from), batch, func(i int) error {
-			spec := spec
-			if from+i == 0 && n.Spec.Stream != nil {
-				spec.Stream, spec.History = true, *n.Spec.Stream
-			}
 			_, err := api.ApplyQueue(ctx, QueueName(from+i), spec)
 			return err
 		})
@@ -221,50 +188,63 @@ type Replica struct {
 	Node int
 }
 
-// Replicas asks every running node for its groups.
-func (n *Cluster) Replicas(ctx context.Context) (list []Replica, err error) {
+// Leader returns the replica that leads or owns the first queue. Its Live is set.
+func (n *Cluster) Leader(ctx context.Context) (Replica, error) {
 	for i, api := range n.Admins {
 		if !n.Nodes[i].Alive() {
 			continue
 		}
 		facts, err := api.LocalGroups(ctx)
 		if err != nil {
-			return nil, err
+			return Replica{}, err
 		}
 		for _, g := range facts.Groups {
-			list = append(list, Replica{g, i})
+			if g.Queue == QueueName(0) && g.Live != nil {
+				return Replica{g, i}, nil
+			}
 		}
 	}
-	return list, nil
+	return Replica{}, fmt.Errorf("queue %s has no leader", QueueName(0))
 }
 
-// Leader returns the replica that leads or owns a queue. Its Live is set.
-func (n *Cluster) Leader(ctx context.Context, queue string) (Replica, error) {
-	list, err := n.Replicas(ctx)
-	if i := slices.IndexFunc(list, func(r Replica) bool { return r.Queue == queue && r.Live != nil }); i >= 0 {
-		return list[i], nil
-	}
-	return Replica{}, cmp.Or(err, fmt.Errorf("queue %s has no leader", queue))
-}
+// FirstRunning returns the index of a node that runs, or 0.
+func (n *Cluster) FirstRunning() int { return max(slices.IndexFunc(n.Nodes, (*testbed.Node).Alive), 0) }
 
-// Counters are sums over all nodes since their start.
-type Counters struct{ FlushRounds, DamageFound, DamageRepaired int64 }
-
-func (n *Cluster) Counters(ctx context.Context) (sum Counters, err error) {
-	for _, api := range n.Admins {
-		s, err := api.Status(ctx)
-		if err != nil {
-			return sum, err
+// AwaitState asks a running node for the cluster's state until ok accepts it. With many queues the answer is costly, so
+// it pauses for three times as long as the last one took. The end is seen late by up to that much.
+func (n *Cluster) AwaitState(ctx context.Context, ok func(*adminclient.Cluster) bool) error {
+	ctx, cancel := context.WithTimeout(ctx, RecoveryTimeout)
+	defer cancel()
+	api := n.Admins[n.FirstRunning()]
+	for {
+		began := time.Now()
+		s, err := api.BriefCluster(ctx)
+		if err == nil && ok(s) {
+			return nil
+		} else if err == nil {
+			err = fmt.Errorf("the groups are %v", s.Counts)
 		}
-		sum.FlushRounds += int64(s.Counters.FlushRounds)
-		sum.DamageFound += int64(s.Counters.Scrub.Found)
-		sum.DamageRepaired += int64(s.Counters.Scrub.Mended)
+		if load.Pause(ctx, max(3*time.Since(began), 50*time.Millisecond)) != nil {
+			return err
+		}
 	}
-	return sum, nil
 }
 
-// Pids implements load.Cluster.
-func (n *Cluster) Pids() []int {
+// AwaitHealthy waits until `weida status` would call the cluster healthy.
+func (n *Cluster) AwaitHealthy(ctx context.Context) error {
+	return n.AwaitState(ctx, func(s *adminclient.Cluster) bool { return s.Healthy })
+}
+
+// Want returns the evidence that a message is flushed, on a majority if there are several replicas.
+func (n *Cluster) Want() wire.Want {
+	if n.Spec.Replicas > 1 {
+		return wire.Replicated(2, wire.Flushed)
+	}
+	return wire.Stored(wire.Flushed)
+}
+
+// pids returns the process ids of the nodes.
+func (n *Cluster) pids() []int {
 	return lists.Map(n.Nodes, func(x *testbed.Node) int { return x.Pid() })
 }
 
@@ -286,7 +266,7 @@ type relayedSeeds struct {
 	err     error
 }
 
-func (s *relayedSeeds) configure(_ *testbed.Node, file testbed.NodeFile) {
+func (s *relayedSeeds) configure(file testbed.NodeFile) {
 	seeds, _ := file["seeds"].([]map[string]string)
 	if s.Network == nil && s.err == nil {
 		own := lists.Map(seeds, func(seed map[string]string) string { return seed["address"] })
@@ -307,18 +287,6 @@ func (s *relayedSeeds) close() error {
 // RecoveryTimeout ends a run whose cluster does not recover.
 const RecoveryTimeout = 10 * time.Minute
 
-// Unscrubbed returns the spec of one node without a scrubber. That reads all stored messages from time to time, whether
-// they are delayed or not, and would disturb another node that is measured.
-func Unscrubbed() Spec {
-	return Spec{Queues: 1, Replicas: 1, Configure: Setting("scrub", ScrubSettings{BytesPerSecond: -1})}
-}
-
-// ScrubSettings are the section scrub of a node file. Zero values select the defaults.
-type ScrubSettings struct {
-	BytesPerSecond int64         `yaml:"bytesPerSecond"` // a negative value turns scrubbing off
-	Every          time.Duration `yaml:"every"`
-}
-
 // amqpURLs registers a client, and returns the URL with which it logs in at each node.
 func (n *Cluster) amqpURLs(ctx context.Context) (urls []string, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Minute)
@@ -332,6 +300,3 @@ func (n *Cluster) amqpURLs(ctx context.Context) (urls []string, _ error) {
 	}
 	return urls, nil
 }
-
-// CountDevice returns the counts of the device that holds the cluster's directory.
-func (n *Cluster) CountDevice() runner.DeviceCounts { return runner.CountDevice(n.Dir) }

@@ -1,13 +1,11 @@
-// Package report holds the figures and the targets of a run, and prints them as text or as JSON.
+// Package report holds the figures of a run, and prints them as text or as JSON.
 package report
 
 import (
-	"encoding/json"
 	"fmt"
 	"io"
 	"runtime"
 	"slices"
-	"strings"
 	"text/tabwriter"
 
 	"golang.org/x/sys/unix"
@@ -15,7 +13,7 @@ import (
 	"weida/internal/lists"
 )
 
-// Report holds what every run measures. The other results are the exported fields of its benchmark.
+// Report describes the machine of a run, and holds its figures.
 type Report struct {
 	Bench      string   `json:"bench"`
 	Commit     string   `json:"commit"`
@@ -27,8 +25,7 @@ type Report struct {
 	Samples    int      `json:"samples"`
 	Before     Probe    `json:"probe_before"`
 	After      Probe    `json:"probe_after"`
-	Figures    []figure `json:"figures,omitempty"`
-	Gates      []Gate   `json:"gates,omitempty"`
+	Figures    []Figure `json:"figures,omitempty"`
 }
 
 // Probe is the speed of the raw disk: writes to a preallocated file, each followed by fdatasync.
@@ -39,22 +36,25 @@ type Probe struct {
 	Rate   float64 `json:"per_second"`
 }
 
-// figure is a result that is one number and has no target.
-type figure struct {
-	What  string  `json:"what"`
-	Value float64 `json:"value"`
+// Figure is one result, over all runs that have measured it.
+type Figure struct {
+	What string `json:"what"`
+	Unit string `json:"unit"`
+	Sample
+
+	values []float64
 }
 
-func (r *Report) Figure(what string, value float64) {
-	r.Figures = append(r.Figures, figure{what, value})
-}
-
-// Gate is one target and the value that this run reached.
-type Gate struct {
-	What string  `json:"what"`
-	Want string  `json:"want"`
-	Got  float64 `json:"got"`
-	OK   bool    `json:"ok"`
+// Add adds the value of one run to a figure.
+func (r *Report) Add(what string, value float64, unit string) {
+	i := slices.IndexFunc(r.Figures, func(f Figure) bool { return f.What == what })
+	if i < 0 {
+		i = len(r.Figures)
+		r.Figures = append(r.Figures, Figure{What: what, Unit: unit})
+	}
+	f := &r.Figures[i]
+	f.values = append(f.values, value)
+	f.Sample = Summarize(f.values)
 }
 
 // DescribeMachine fills in the machine and the build.
@@ -67,41 +67,8 @@ func (r *Report) DescribeMachine() {
 	}
 }
 
-// Printer is a benchmark that has results besides its figures and targets. Cells that end with tabs are aligned.
-type Printer interface{ WriteText(io.Writer) }
-
-// RightAligned is embedded by a Printer whose cells are aligned on the right.
-type RightAligned struct{}
-
-func (RightAligned) alignsRight() {}
-
-// WriteJSON writes one object with the keys of the report and of a benchmark's results. The results precede the figures
-// and the targets.
-func (r *Report) WriteJSON(w io.Writer, results Printer) error {
-	head := *r
-	head.Figures = nil
-	head.Gates = nil
-	tail := struct {
-		Figures []figure `json:"figures,omitempty"`
-		Gates   []Gate   `json:"gates,omitempty"`
-	}{r.Figures, r.Gates}
-	var members []string
-	for _, part := range []any{head, results, tail} {
-		object, err := json.Marshal(part)
-		if err != nil {
-			return err
-		}
-		if part != nil && len(object) > len("{}") {
-			members = append(members, string(object[1:len(object)-1]))
-		}
-	}
-	enc := json.NewEncoder(w)
-	enc.SetIndent("", "  ")
-	return enc.Encode(json.RawMessage("{" + strings.Join(members, ",") + "}"))
-}
-
-// WriteText writes the report with a benchmark's results, which may be nil.
-func (r *Report) WriteText(w io.Writer, results Printer) error {
+// WriteText writes the machine and the figures.
+func (r *Report) WriteText(w io.Writer) error {
 	fmt.Fprintf(w, "bench %s   %s, Linux %s, %d cores, %s, commit %s\n",
 		r.Bench, r.FileSystem, r.Kernel, r.CPUs, r.Go, r.Commit)
 	fmt.Fprintf(w, "raw disk, 4 KiB write + fdatasync, preallocated: before p50 %.0f µs p99 %.0f µs, "+
@@ -109,43 +76,15 @@ func (r *Report) WriteText(w io.Writer, results Printer) error {
 	if r.Volume != "" {
 		fmt.Fprintf(w, "each node has an imitated volume: %s\n", r.Volume)
 	}
-	if results != nil {
-		var align uint
-		if _, right := results.(interface{ alignsRight() }); right {
-			align = tabwriter.AlignRight
-		}
-		tw := tabwriter.NewWriter(w, 2, 0, 2, ' ', align)
-		results.WriteText(tw)
-		if err := tw.Flush(); err != nil {
-			return err
-		}
-	}
+	table := tabwriter.NewWriter(w, 0, 8, 2, ' ', 0)
 	for _, f := range r.Figures {
-		fmt.Fprintf(w, "  %s: %.1f\n", f.What, f.Value)
-	}
-	if len(r.Gates) > 0 {
-		fmt.Fprintf(w, "\ntargets\n")
-	}
-	for _, g := range r.Gates {
-		verdict := "reached"
-		if !g.OK {
-			verdict = "MISSED"
+		fmt.Fprintf(table, "  %s\t%.2f %s", f.What, f.Median, f.Unit)
+		if f.N > 1 {
+			fmt.Fprintf(table, " (%.2f to %.2f in %d runs)", f.Min, f.Max, f.N)
 		}
-		fmt.Fprintf(w, "  %-8s %s: %.2f, wanted %s\n", verdict, g.What, g.Got, g.Want)
+		fmt.Fprintln(table)
 	}
-	return nil
-}
-
-func (r *Report) AtLeast(what string, got, want float64) {
-	r.Gates = append(r.Gates, Gate{what, fmt.Sprintf("at least %.2f", want), got, got >= want})
-}
-
-func (r *Report) AtMost(what string, got, limit float64) {
-	r.Gates = append(r.Gates, Gate{what, fmt.Sprintf("at most %.1f", limit), got, got <= limit})
-}
-
-func (r *Report) Below(what string, got, limit float64) {
-	r.Gates = append(r.Gates, Gate{what, fmt.Sprintf("below %.0f", limit), got, got < limit})
+	return table.Flush()
 }
 
 // Sample is the median of a few measurements with its extremes.

@@ -79,12 +79,3 @@ func removeConcurrently(dir string, slots chan struct{}) {
 	running.Wait()
 	_ = os.Remove(dir)
 }
-
-// InDir calls f with a new directory in parent, and removes that afterwards.
-func InDir(parent, name string, f func(dir string) error) error {
-	dir := filepath.Join(parent, name)
-	if err := os.Mkdir(dir, 0o700); err != nil {
-		return err
-	}
-	return errors.Join(f(dir), RemoveAll(dir))
-}

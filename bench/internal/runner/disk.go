@@ -9,10 +9,9 @@ import (
 	"weida/fsync/flushprobe"
 )
 
-const ProbeBlock = flushprobe.SizeDefault
-
-// ProbeDisk times writes of size bytes to a temporary file in dir.
-func ProbeDisk(dir string, size, writes int) (report.Probe, error) {
+// probeDisk times small writes to a temporary file in dir.
+func probeDisk(dir string) (report.Probe, error) {
+	const size, writes = flushprobe.SizeDefault, 100
 	r, err := flushprobe.Run(fsync.OS(), filepath.Join(dir, "probe"), flushprobe.Options{Size: size, Writes: writes})
 	if err != nil {
 		return report.Probe{}, err

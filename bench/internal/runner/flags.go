@@ -2,8 +2,6 @@ package runner
 
 import (
 	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -20,10 +18,14 @@ type Flags struct {
 	checks []func() error
 }
 
-func (f *Flags) Describe(name, short string) { f.Cmd.Use, f.Cmd.Short = name, short }
+// Describe sets the command's help. method says how it measures.
+func (f *Flags) Describe(name, short, method string) {
+	f.Cmd.Use = name
+	f.Cmd.Short = short
+	f.Cmd.Long = method
+}
 
-// Check adds a function that runs before the measurement, after the checks that were added earlier. It may also fill
-// in defaults that depend on other flags.
+// Check adds a function that runs before the measurement, after the checks that were added earlier.
 func (f *Flags) Check(check func() error) { f.checks = append(f.checks, check) }
 
 // Want refuses the value of a flag unless valid accepts it.
@@ -64,50 +66,9 @@ func (f *Flags) Delay(d *time.Duration, name string, value time.Duration, usage 
 // SomeOf declares a choice among known names. The default is all of them.
 func (f *Flags) SomeOf(list *[]string, name string, known []string, usage string) {
 	f.StringSliceVar(list, name, known, usage)
-	f.Want(name, "some of "+strings.Join(known, ", "), func() bool { return AllKnown(*list, known) })
-}
-
-func (f *Flags) Replicas(n *int, value int, usage string) {
-	f.IntVar(n, "replicas", value, usage)
-	f.Want("replicas", "1 or 3", func() bool { return *n == 1 || *n == 3 })
-}
-
-func (f *Flags) Runs(value int, usage string) { f.Number(&f.Run.Samples, "runs", value, 1, usage) }
-
-// Gate declares --gate, which only the benchmarks with targets have. limits ends its help.
-func (f *Flags) Gate(limits string) {
-	f.BoolVar(&f.Run.Gate, "gate", false, "exit with status 1 if a target is missed"+limits)
-}
-
-// Profiles declares --profile as a directory, which is created.
-func (f *Flags) Profiles(dir *string, usage string) {
-	f.StringVar(dir, "profile", "", usage)
-	f.Check(func() (err error) {
-		if *dir == "" {
-			return nil
-		}
-		if *dir, err = filepath.Abs(*dir); err == nil {
-			err = os.MkdirAll(*dir, 0o750)
-		}
-		return Within("--profile", err)
+	f.Want(name, "some of "+strings.Join(known, ", "), func() bool {
+		return len(*list) > 0 && !slices.ContainsFunc(*list, func(s string) bool { return !slices.Contains(known, s) })
 	})
 }
 
-func AllKnown(names, known []string) bool {
-	return !slices.ContainsFunc(names, func(name string) bool { return !slices.Contains(known, name) })
-}
-
-// Choose returns the known values that a flag names, in the order of known. It fails if the flag has another, or none.
-func Choose[T ~string](flag string, values []string, known ...T) (chosen []T, err error) {
-	var names []string
-	for _, k := range known {
-		names = append(names, string(k))
-		if slices.Contains(values, string(k)) {
-			chosen = append(chosen, k)
-		}
-	}
-	if len(values) == 0 || !AllKnown(values, names) {
-		return nil, fmt.Errorf("--%s %q: want some of %s", flag, strings.Join(values, ","), strings.Join(names, ", "))
-	}
-	return chosen, nil
-}
+func (f *Flags) Runs(value int, usage string) { f.Number(&f.Run.Samples, "runs", value, 1, usage) }

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Children holds the running children, clusters and emulated disks, so that an interrupted run can end them.
+// Children holds the running processes, clusters and emulated disks, so that an interrupted run can end them.
 var Children killSet
 
 // killSet is a set of functions that kill processes or remove disks.
@@ -40,9 +40,9 @@ func (s *killSet) killAll() {
 	}
 }
 
-// RemoveOnSignal kills the children and removes dir if the run is interrupted. The returned function stops watching for
+// removeOnSignal kills the children and removes dir if the run is interrupted. The returned function stops watching for
 // signals.
-func RemoveOnSignal(dir string) func() {
+func removeOnSignal(dir string) func() {
 	signals := make(chan os.Signal, 1)
 	signal.Notify(signals, os.Interrupt, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGPIPE)
 	done, stopped := make(chan struct{}), make(chan struct{})

@@ -1,24 +1,29 @@
-// Package runner makes a command of a benchmark. It has the flags, the directory, the disks and the child processes
-// of a run, and removes them after an interruption.
+// Package runner makes a command of a benchmark. It has the flags, the directory, the programs and the disks of a run,
+// and removes them after an interruption.
 package runner
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"slices"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
 
 	"github.com/spf13/cobra"
 
 	"weida/bench/internal/report"
+	"weida/fuzz/testbed"
 )
 
-// A Benchmark holds the flags of one command. If it is also a report.Printer, its exported fields are its results.
+// Benchmark is one command.
 type Benchmark interface {
 	// Declare gives the command its help and its own flags.
 	Declare(f *Flags)
-	// Measure sets the results, and adds the figures and the targets to the report.
+	// Measure runs while the directory of the run exists.
 	Measure(ctx context.Context, r *Run) error
 }
 
@@ -26,32 +31,34 @@ type Benchmark interface {
 type Run struct {
 	report.Report
 	parent, output string // the flags --dir and --output
-	Gate           bool   // a missed target is an error
 	Flags          Flags
 
-	ProbeWrites int    // of the disk probes before and after the measurement
-	Dir         string // in parent; it exists during the measurement
-	NATS        string // the program of JetStream's drivers, once it is built
-	Progress    io.Writer
-	Failure     error // fails the command after it has printed the report
+	Dir      string // in parent; it exists during the measurement
+	Weida    string // the binary of the nodes and of their commands
+	nats     string // nats-server, once it is built
+	progress io.Writer
 }
 
-// NewCommand returns a command that measures b and prints the report. Declare may replace its RunE.
+// NewCommand returns a command that measures b and prints the report, also after a failure if it has figures. Declare
+// may replace its RunE.
 func NewCommand(b Benchmark) *cobra.Command {
-	r := &Run{Report: report.Report{Samples: 1}, ProbeWrites: 200}
+	r := new(Run)
 	c := &cobra.Command{Args: cobra.NoArgs}
 	c.RunE = func(c *cobra.Command, _ []string) error {
-		if err := r.Execute(c.Context(), b); err != nil {
+		err := r.Execute(c.Context(), b)
+		if len(r.Figures) == 0 {
 			return err
 		}
-		return r.Finish(c.OutOrStdout(), b)
+		return errors.Join(err, r.Print(c.OutOrStdout(), &r.Report))
 	}
 	r.Flags = Flags{FlagSet: c.Flags(), Cmd: c, Run: r}
 	b.Declare(&r.Flags)
 	c.Flags().StringVar(&r.parent, "dir", ".", "directory on the disk to measure; files go into bench-data-* inside it")
+	c.Flags().StringVar(&r.Weida, "weida", "", "the weida `PROGRAM` to measure; built from this source tree if empty")
 	c.Flags().StringVarP(&r.output, "output", "o", "text", "text or json")
 	c.PreRunE = func(c *cobra.Command, _ []string) error {
-		r.Bench, r.Progress = c.Name(), c.ErrOrStderr()
+		r.Bench = c.Name()
+		r.progress = c.ErrOrStderr()
 		return FailIf(r.output != "text" && r.output != "json", "--output %s: want text or json", r.output)
 	}
 	return c
@@ -67,64 +74,75 @@ func (r *Run) Execute(ctx context.Context, b Benchmark) (err error) {
 	if r.Dir, r.FileSystem, err = makeDir(r.parent); err != nil {
 		return err
 	}
-	defer RemoveOnSignal(r.Dir)()
+	defer removeOnSignal(r.Dir)()
 	defer func() { err = errors.Join(err, RemoveAll(r.Dir)) }()
 	r.DescribeMachine()
-	if r.Before, err = ProbeDisk(r.Dir, ProbeBlock, r.ProbeWrites); err != nil {
+	if r.Weida == "" {
+		r.Announce("building weida")
+		r.Weida, err = testbed.Build(r.Dir)
+	} else {
+		r.Commit = "unknown"
+		r.Weida, err = FindProgram(r.Weida)
+	}
+	if err != nil {
 		return err
 	}
-	if err := b.Measure(ctx, r); err != nil {
+	if r.Before, err = probeDisk(r.Dir); err != nil {
 		return err
 	}
-	r.After, err = ProbeDisk(r.Dir, ProbeBlock, r.ProbeWrites)
-	return err
+	failure := b.Measure(ctx, r)
+	r.After, err = probeDisk(r.Dir)
+	return errors.Join(failure, err)
 }
 
 // Announce prints what the run does next.
-func (r *Run) Announce(step string) { fmt.Fprintln(r.Progress, "bench:", step) }
+func (r *Run) Announce(step string) { fmt.Fprintln(r.progress, "bench:", step) }
 
-// Scenarios are the parts of a benchmark that its flags can select, by name.
-type Scenarios map[string]func(context.Context, *Run) error
-
-// Each announces and runs the named scenarios, until one fails.
-func (r *Run) Each(ctx context.Context, names []string, all Scenarios) error {
-	for _, name := range names {
-		r.Announce(name)
-		if err := all[name](ctx, r); err != nil {
-			return Within(name, err)
-		}
-	}
-	return nil
-}
-
-// InTurns measures each contender several times, and returns the results by contender and run. The contenders take
-// turns, so that a change in the machine's speed affects them all.
-func InTurns[C, R any](runs int, contenders []C, measure func(C) (R, error)) ([][]R, error) {
-	results := make([][]R, len(contenders))
-	for range runs {
-		for i, c := range contenders {
-			result, err := measure(c)
-			if err != nil {
-				return nil, err
-			}
-			results[i] = append(results[i], result)
-		}
-	}
-	return results, nil
-}
-
-// Finish prints the report, and returns the failure or the missed target that sets the exit status.
-func (r *Run) Finish(w io.Writer, b Benchmark) error {
-	results, _ := b.(report.Printer)
-	write := r.WriteText
+// Print prints results in the form of --output.
+func (r *Run) Print(w io.Writer, results interface{ WriteText(io.Writer) error }) error {
 	if r.output == "json" {
-		write = r.WriteJSON
+		return WriteJSON(w, results)
 	}
-	err := errors.Join(r.Failure, write(w, results))
-	if r.Gate && slices.ContainsFunc(r.Gates, func(g report.Gate) bool { return !g.OK }) {
-		return errors.Join(err, errors.New("a target was missed"))
+	return results.WriteText(w)
+}
+
+func WriteJSON(w io.Writer, results any) error {
+	enc := json.NewEncoder(w)
+	enc.SetIndent("", "  ")
+	return enc.Encode(results)
+}
+
+// FindProgram returns the absolute path of an executable file.
+func FindProgram(path string) (string, error) {
+	path, err := filepath.Abs(path)
+	if err != nil {
+		return "", err
 	}
-	return err
+	return exec.LookPath(path)
+}
+
+// NATSServer builds nats-server from the module in bench/nats, once, and returns its path. WEIDA_NATS_SERVER names one
+// instead.
+func (r *Run) NATSServer(ctx context.Context) (string, error) {
+	if path := os.Getenv("WEIDA_NATS_SERVER"); path != "" {
+		return path, nil
+	}
+	if r.nats != "" {
+		return r.nats, nil
+	}
+	root, err := exec.CommandContext(ctx, "go", "list", "-f", "{{.Module.Dir}}", "weida/bench").Output()
+	if err != nil {
+		return "", fmt.Errorf("nats-server is built from bench/nats, so run bench inside weida's repository: %w", err)
+	}
+	r.Announce("building nats-server")
+	path := filepath.Join(r.Dir, "nats-server")
+	build := exec.CommandContext(ctx, "go", "build", "-o", path, "github.com/nats-io/nats-server/v2")
+	build.Dir = filepath.Join(strings.TrimSpace(string(root)), "bench", "nats")
+	if out, err := build.CombinedOutput(); err != nil {
+		return "", fmt.Errorf("go build in %s: %w\n%s", build.Dir, err, out)
+	}
+	r.nats = path
+	return path, nil
 }
 
 func FailIf(failed bool, format string, args ...any) error {

@@ -1,85 +1,67 @@
 package sweep
 
 import (
-	"cmp"
 	"fmt"
-	"slices"
 
-	"weida/bench/internal/drivers"
 	"weida/bench/internal/report"
 	"weida/internal/lists"
 	"weida/workload/plot"
 )
 
-// colourOf returns a broker's plot.Broker.Colour.
-func colourOf(broker string) int {
-	named := []string{
-		drivers.WeidaName, natsAlways, natsDefault, "", drivers.WrittenName, drivers.RabbitName, S2Name, zstdName, natsS2,
-		drivers.HTTPName, drivers.AMQPName,
-		natsAlways + drivers.TLSSuffix, natsDefault + drivers.TLSSuffix, drivers.RabbitTLS, drivers.RedoName,
-	}
-	if i := slices.Index(named, broker); i >= 0 {
-		return i
-	}
-	return 3
+// curves has the legend and the colour of each broker that has a fixed name.
+var curves = map[string]plot.Broker{
+	"weida":            {Label: "weida, flushed", Colour: 0},
+	"weida-written":    {Label: "weida, written", Colour: 4},
+	"weida-redo":       {Label: "weida, flushed, redo file", Colour: 14},
+	"weida-amqp":       {Label: "weida, flushed, over AMQP", Colour: 10},
+	"nats-always":      {Label: "JetStream, flushed (always)", Colour: 1},
+	"nats-default":     {Label: "JetStream, not flushed (default)", Colour: 2},
+	"rabbitmq":         {Label: "RabbitMQ, quorum queues", Colour: 5},
+	"nats-always-tls":  {Label: "JetStream, flushed, TLS between nodes", Colour: 11},
+	"nats-default-tls": {Label: "JetStream, not flushed, TLS between nodes", Colour: 12},
+	"rabbitmq-tls":     {Label: "RabbitMQ, TLS between nodes", Colour: 13},
 }
 
-// legendNames describe the brokers whose names do not.
-var legendNames = map[string]string{
-	drivers.WeidaName:   "weida, flushed",
-	drivers.RedoName:    "weida, flushed, redo file",
-	drivers.WrittenName: "weida, written",
-	natsAlways:          "JetStream, flushed (always)",
-	S2Name:              "weida, flushed, S2",
-	zstdName:            "weida, flushed, zstd",
-	drivers.AMQPName:    "weida, flushed, over AMQP",
-	drivers.RabbitName:  "RabbitMQ, quorum queues",
-	natsS2:              "JetStream, flushed, S2",
-	natsDefault:         "JetStream, not flushed (default)",
-
-	natsAlways + drivers.TLSSuffix:  "JetStream, flushed, TLS between nodes",
-	natsDefault + drivers.TLSSuffix: "JetStream, not flushed, TLS between nodes",
-	drivers.RabbitTLS:               "RabbitMQ, TLS between nodes",
-}
-
-// Brokers returns the names of all brokers, in the order of their first rows.
-func (s *Result) Brokers() (names []string) {
-	for _, p := range s.Points {
-		for _, r := range p.Rows {
-			names = lists.AppendNew(names, r.Broker)
-		}
-	}
-	return names
-}
-
-// labelled are the brokers whose marks show their values.
-var labelled = []string{drivers.WeidaName, drivers.RedoName, drivers.WrittenName, S2Name}
-
-// Plot draws the sweep as SVG.
-func (s *Result) Plot(r *report.Report) []byte {
+// svg draws the sweep. The points with consumers have panels of their own.
+func (d document) svg() []byte {
 	image := plot.Image{
 		Title: "Throughput with three replicas",
 		Footer: fmt.Sprintf(
 			"Medians of %s; bars show the range. Three nodes and the client share %s and one %s disk. Commit %s.",
-			report.Plural(r.Samples, "run"), report.Plural(r.CPUs, "core"), r.FileSystem, r.Commit),
+			report.Plural(d.Samples, "run"), report.Plural(d.CPUs, "core"), d.FileSystem, d.Commit),
 	}
-	for _, name := range s.Brokers() {
-		b := plot.Broker{Name: name, Label: cmp.Or(legendNames[name], name), Colour: colourOf(name)}
-		b.FailedAt = lists.First(s.Limits, func(l limit) bool { return l.Broker == name }).Queues
-		image.Brokers = append(image.Brokers, b)
-	}
-	for _, part := range s.parts() {
+	for _, consume := range []bool{false, true} {
+		part := lists.Filter(d.Sweep.Points, func(p Point) bool { return p.Consume == consume })
 		image.Parts = append(image.Parts, lists.Map(part, plotted))
+	}
+	for _, p := range d.Sweep.Points {
+		for _, row := range p.Rows {
+			image.Brokers = lists.AppendNew(image.Brokers, d.Sweep.curveOf(row.Broker))
+		}
 	}
 	return image.SVG()
 }
 
+func (s *Result) curveOf(broker string) plot.Broker {
+	curve, known := curves[broker]
+	if !known {
+		curve = plot.Broker{Label: broker, Colour: 3}
+	}
+	curve.Name = broker
+	for _, l := range s.Limits {
+		if l.Broker == broker { // a later limit has fewer queues
+			curve.FailedAt = l.Queues
+		}
+	}
+	return curve
+}
+
 func plotted(p Point) plot.Point {
-	at := plot.Point{Queues: p.Queues, Bytes: p.Bytes, InFlight: p.InFlight, Consume: p.Consume, JSON: p.JSON}
+	at := plot.Point{Queues: p.Queues, Bytes: p.Bytes, InFlight: p.InFlight, Consume: p.Consume}
 	for _, r := range p.Rows {
 		at.Marks = append(at.Marks, plot.Mark{
 			Broker: r.Broker, Median: r.Rate.Median, Min: r.Rate.Min, Max: r.Rate.Max,
-			Labelled: slices.Contains(labelled, r.Broker) && (r.Broker != S2Name || p.JSON),
+			Labelled: r.Broker == "weida" || r.Broker == "weida-written" || r.Broker == "weida-redo",
 		})
 	}
 	return at

@@ -155,11 +155,11 @@ func (z sizes) message() amqp091.Publishing {
 }
 
 // publish sends n messages on a channel with confirms, and waits for the confirms.
-func publish(ch *amqp091.Channel, exchange, key string, z sizes, n int) error {
+func publish(ch *amqp091.Channel, queue string, z sizes, n int) error {
 	confirms := make([]*amqp091.DeferredConfirmation, n)
 	for i := range confirms {
 		var err error
-		if confirms[i], err = ch.PublishWithDeferredConfirm(exchange, key, false, false, z.message()); err != nil {
+		if confirms[i], err = ch.PublishWithDeferredConfirm("", queue, false, false, z.message()); err != nil {
 			return err
 		}
 	}
@@ -181,15 +181,15 @@ func (s *session) filledQueue(n int, z sizes) (string, error) {
 	return name, s.parallel(publishers, func(int) error {
 		ch, err := s.channel(withConfirms)
 		for sent := 0; err == nil && sent*publishers < n; sent += batch {
-			err = publish(ch, "", name, z, batch)
+			err = publish(ch, name, z, batch)
 		}
 		return err
 	})
 }
 
 // rate records the figure for n events since a time.
-func (s *session) rate(suffix string, n int, since time.Time) {
-	s.figures = append(s.figures, Figure{Name: s.name + suffix, Value: float64(n) / time.Since(since).Seconds()})
+func (s *session) rate(n int, since time.Time) {
+	s.figures = append(s.figures, Figure{Name: s.name, Value: float64(n) / time.Since(since).Seconds(), Unit: "a second"})
 }
 
 // loopTime is how long repeat runs at full size.
@@ -205,7 +205,7 @@ func (s *session) repeat(n int, step func(i int) error) error {
 		}
 		return err
 	})
-	s.rate("", int(steps.Load()), began)
+	s.rate(int(steps.Load()), began)
 	return err
 }
 
@@ -235,16 +235,16 @@ func (s *session) await(c *countdown) error {
 	return nil
 }
 
-// consume calls handle for each delivery in the background. With acks, it then acknowledges the delivery.
-func (s *session) consume(ch *amqp091.Channel, queue string, acks bool, handle func(amqp091.Delivery) error) error {
-	deliveries, err := ch.Consume(queue, "", !acks, false, false, false, nil)
+// consume calls handle for each delivery in the background. It then acknowledges the delivery.
+func (s *session) consume(ch *amqp091.Channel, queue string, handle func(amqp091.Delivery) error) error {
+	deliveries, err := ch.Consume(queue, "", false, false, false, false, nil)
 	if err != nil {
 		return err
 	}
 	s.background(func() error {
 		for d := range deliveries {
 			err := handle(d)
-			if err == nil && acks {
+			if err == nil {
 				err = d.Ack(false)
 			}
 			if err != nil {

@@ -1,3 +1,7 @@
+// Package traffic has the AMQP 0-9-1 clients of ordinary applications. They use amqp091-go, and run against any broker.
+//
+// Each client has a connection of its own. The connections go to the nodes in turn, so most are forwarded to a leader.
+// Durable queues are quorum queues, messages are persistent, and the size of each body is drawn from a range.
 package traffic
 
 import (
@@ -15,9 +19,9 @@ type Workload struct {
 
 // Figure is one result of a workload.
 type Figure struct {
-	Name    string
-	Value   float64 // a rate per second, or a latency in milliseconds
-	Latency bool
+	Name  string
+	Value float64
+	Unit  string
 }
 
 // sizes is a range of body sizes, in bytes.
@@ -33,21 +37,12 @@ var Workloads = []Workload{
 	{"confirm-each", func(s *session) error { return s.publishers(1, small) }},
 	{"publishers-500", func(s *session) error { return s.publishers(500, small) }},
 	{"bodies-100KB", func(s *session) error { return s.publishers(16, sizes{75_000, 125_000}) }},
-	{"bodies-8MB", func(s *session) error { return s.publishers(100, sizes{7_600_000, 8_388_608}) }},
 	{"prefetch-1", func(s *session) error { return s.drain(3000, 1, 1, small) }},
 	{"workers-50", func(s *session) error { return s.drain(30_000, 50, 1, small) }},
-	{"workers-2000", func(s *session) error { return s.drain(30_000, 2000, 1, small) }},
-	{"workers-10000", func(s *session) error { return s.drain(100_000, 10_000, 1, small) }},
 	{"backlog", func(s *session) error { return s.drain(200_000, 3, 300, medium) }},
-	{"get", (*session).get},
 	{"steady", (*session).steady},
 	{"rpc", func(s *session) error { return s.calls(false) }},
 	{"rpc-new-queue", func(s *session) error { return s.calls(true) }},
-	{"rpc-direct", (*session).directCalls},
-	{"connect-publish", (*session).connectAndPublish},
-	{"declare-100", (*session).declareAtOnce},
-	{"fanout-50", func(s *session) error { return s.fanOut(50, false) }},
-	{"broadcast-200", func(s *session) error { return s.fanOut(200, true) }},
 }
 
 // timeout ends a workload that makes no progress.

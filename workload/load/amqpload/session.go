@@ -25,15 +25,15 @@ func (s *session) Send(_ context.Context, queue int, body []byte, done func(erro
 
 // Verify implements load.Session. AMQP does not confirm an acknowledgement, and a queue counts only its ready messages.
 // Verify therefore closes the consumers first, which makes every unacknowledged message ready again.
-func (s *session) Verify(ctx context.Context, published int64) (float64, error) {
+func (s *session) Verify(ctx context.Context, published int64) error {
 	want := published
 	if s.consumers[0] != nil {
 		want = 0
 	}
 	if err := s.driver.eachQueue(func(i int, _ string, _ node) error { return s.closeConsumer(i) }); err != nil {
-		return 0, err
+		return err
 	}
-	return 0, load.Await(ctx, func() error {
+	return load.Await(ctx, func() error {
 		var ready atomic.Int64
 		err := s.driver.eachQueue(func(i int, name string, _ node) error {
 			q, err := s.producers[i].Channel.QueueDeclarePassive(name, true, false, false, false, nil)

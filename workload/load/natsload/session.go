@@ -84,7 +84,7 @@ func (s *session) Send(_ context.Context, queue int, body []byte, done func(erro
 }
 
 // Verify implements load.Session. A work-queue stream removes a message once its acknowledgement is stored.
-func (s *session) Verify(ctx context.Context, published int64) (float64, error) {
+func (s *session) Verify(ctx context.Context, published int64) error {
 	stored := make([]int64, len(s.queues))
 	err := s.driver.eachQueue(ctx, func(ctx context.Context, i int) error {
 		q := &s.queues[i]
@@ -100,16 +100,16 @@ func (s *session) Verify(ctx context.Context, published int64) (float64, error) 
 		return nil
 	})
 	if err != nil {
-		return 0, err
+		return err
 	}
 	var sum int64
 	for _, n := range stored {
 		sum += n
 	}
 	if sum != published {
-		return 0, fmt.Errorf("the streams stored %d messages, and %d were acknowledged", sum, published)
+		return fmt.Errorf("the streams stored %d messages, and %d were acknowledged", sum, published)
 	}
-	return 0, nil
+	return nil
 }
 
 // Close implements load.Session.

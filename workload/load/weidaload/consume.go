@@ -9,11 +9,8 @@ import (
 	"weida/broker/client"
 )
 
-// AnySize stands for the size of bodies that differ.
-const AnySize = -1
-
-// ConfirmSettles waits until the node has stored a consumer's settles. It fails if one had no effect.
-func ConfirmSettles(ctx context.Context, k *client.Consumer) error {
+// confirmSettles waits until the node has stored a consumer's settles. It fails if one had no effect.
+func confirmSettles(ctx context.Context, k *client.Consumer) error {
 	stale, err := k.Flush(ctx)
 	if err == nil && len(stale) > 0 {
 		err = fmt.Errorf("%s had no effect: %w", wording.Amount(uint64(len(stale)), "settle"), stale[0].Err)
@@ -21,32 +18,23 @@ func ConfirmSettles(ctx context.Context, k *client.Consumer) error {
 	return err
 }
 
-// SettleAll checks and accepts each delivery, and then calls settled unless that is nil.
-func SettleAll(ctx context.Context, k *client.Consumer, check func(*client.Delivery) error, settled func()) error {
+// settleAll reads and accepts each delivery, and then calls settled. The client compares a body with its digest.
+func settleAll(ctx context.Context, k *client.Consumer, size int64, settled func()) error {
 	for d, err := range k.Deliveries(ctx) {
 		if err != nil {
 			return err
 		}
-		if err := check(d); err != nil {
+		n, err := io.Copy(io.Discard, d.Body())
+		if err != nil {
 			return err
+		}
+		if n != size {
+			return fmt.Errorf("a body has %d bytes, want %d", n, size)
 		}
 		if err := d.Accept(ctx); err != nil {
 			return err
 		}
-		if settled != nil {
-			settled()
-		}
+		settled()
 	}
 	return nil
-}
-
-// BodyOf returns the check that reads a body of the given size. The client compares it with its digest.
-func BodyOf(size int64) func(*client.Delivery) error {
-	return func(d *client.Delivery) error {
-		n, err := io.Copy(io.Discard, d.Body())
-		if err == nil && n != size && size != AnySize {
-			err = fmt.Errorf("a body has %d bytes, want %d", n, size)
-		}
-		return err
-	}
 }

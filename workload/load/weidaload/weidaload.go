@@ -21,30 +21,20 @@ const ProducersMax = 10_000
 
 // Driver uses a cluster as an application does, with one producer for each queue.
 type Driver struct {
-	Clients []*client.Client // the queues use them in turn
-	Queues  []string
-	Want    wire.Want
-	// ID is the id of the producers, or "". With an id, they send their messages again after a change of leader.
+	Client *client.Client
+	Queues []string
+	Want   wire.Want
+	// ID is the id of the producers. With it, they send their messages again after a change of leader.
 	ID string
-	// Exchange, unless it is "", gets all messages with RoutingKey. To package load, that is a cluster with one queue.
-	Exchange, RoutingKey string
 }
 
-// eachQueue calls f for every queue and its client, for several at a time.
-func (d *Driver) eachQueue(f func(i int, c *client.Client) error) error {
+// eachQueue calls f for every queue, for several at a time.
+func (d *Driver) eachQueue(f func(i int) error) error {
 	return load.ForEach(len(d.Queues), 256, func(i int) error {
-		if err := f(i, d.Clients[i%len(d.Clients)]); err != nil {
+		if err := f(i); err != nil {
 			return fmt.Errorf("%s: %w", d.Queues[i], err)
 		}
 		return nil
-	})
-}
-
-// Purge empties the queues.
-func (d *Driver) Purge(ctx context.Context) error {
-	return d.eachQueue(func(i int, c *client.Client) error {
-		_, err := c.Purge(ctx, d.Queues[i])
-		return err
 	})
 }
 
@@ -54,7 +44,7 @@ func (d *Driver) Open(ctx context.Context, spec load.Spec, e load.Events) (_ loa
 	ctx, s.cancel = context.WithCancel(ctx)
 	if spec.Consume {
 		s.consumers = make([]*client.Consumer, len(d.Queues))
-		err = d.eachQueue(func(i int, c *client.Client) error { return s.consume(ctx, i, c) })
+		err = d.eachQueue(func(i int) error { return s.consume(ctx, i) })
 	}
 	if err == nil {
 		err = s.openProducers(ctx)
@@ -76,24 +66,20 @@ type session struct {
 	consuming sync.WaitGroup
 }
 
-func (s *session) openProducers(ctx context.Context) (err error) {
+func (s *session) openProducers(ctx context.Context) error {
 	d := s.driver
-	options := client.ProducerOptions{Want: d.Want, ID: d.ID, Window: s.spec.Window}
-	switch {
-	case d.Exchange != "":
-		s.producers[0], err = d.Clients[0].ExchangeProducer(ctx, d.Exchange, options)
-	case len(d.Queues) <= ProducersMax:
-		err = d.eachQueue(func(i int, c *client.Client) (err error) {
-			s.producers[i], err = c.Producer(ctx, d.Queues[i], options)
-			return err
-		})
+	if len(d.Queues) > ProducersMax {
+		return nil
 	}
-	return err
+	return d.eachQueue(func(i int) (err error) {
+		s.producers[i], err = d.Client.Producer(ctx, d.Queues[i], client.ProducerOptions{Want: d.Want, ID: d.ID})
+		return err
+	})
 }
 
 // consume empties a queue and starts its consumer.
-func (s *session) consume(ctx context.Context, i int, c *client.Client) (err error) {
-	queue := s.driver.Queues[i]
+func (s *session) consume(ctx context.Context, i int) (err error) {
+	c, queue := s.driver.Client, s.driver.Queues[i]
 	if _, err := c.Purge(ctx, queue); err != nil {
 		return err
 	}
@@ -101,7 +87,7 @@ func (s *session) consume(ctx context.Context, i int, c *client.Client) (err err
 		return err
 	}
 	s.consuming.Go(func() {
-		err := SettleAll(ctx, s.consumers[i], BodyOf(int64(s.spec.Bytes)), s.events.Settled)
+		err := settleAll(ctx, s.consumers[i], int64(s.spec.Bytes), s.events.Settled)
 		if err != nil && ctx.Err() == nil {
 			s.events.Failed(fmt.Errorf("consume %s: %w", queue, err))
 		}
@@ -115,17 +101,11 @@ func (s *session) Send(ctx context.Context, queue int, body []byte, done func(er
 	if len(body) > wire.InlineMax {
 		m = client.Message{Body: bytes.NewReader(body), Length: int64(len(body))}
 	}
-	m.RoutingKey = s.driver.RoutingKey
 	if s.producers[queue] == nil {
 		go func() { done(s.driver.publishOne(ctx, queue, m)) }()
 		return nil
 	}
-	return s.producers[queue].Send(ctx, m, func(r client.Result) {
-		if s.spec.Window > 0 {
-			s.events.Timed(r.Latency)
-		}
-		done(errorOf(r))
-	})
+	return s.producers[queue].Send(ctx, m, func(r client.Result) { done(errorOf(r)) })
 }
 
 // errorOf returns nil if a message has the requested evidence.
@@ -139,8 +119,8 @@ func errorOf(r client.Result) error {
 // publishOne opens a producer for one message. The producer has an id, so it sends the message again if the leader of
 // the newly opened queue changes.
 func (d *Driver) publishOne(ctx context.Context, queue int, m client.Message) error {
-	options := client.ProducerOptions{Want: d.Want, ID: "bench"}
-	p, err := d.Clients[queue%len(d.Clients)].Producer(ctx, d.Queues[queue], options)
+	options := client.ProducerOptions{Want: d.Want, ID: d.ID}
+	p, err := d.Client.Producer(ctx, d.Queues[queue], options)
 	if err != nil {
 		return err
 	}
@@ -153,13 +133,13 @@ func (d *Driver) publishOne(ctx context.Context, queue int, m client.Message) er
 
 // Verify implements load.Session. It waits for the answers to the settles, and asks for no counts: each answer to a
 // publish has said that the message is stored.
-func (s *session) Verify(ctx context.Context, _ int64) (float64, error) {
+func (s *session) Verify(ctx context.Context, _ int64) error {
 	for i, k := range s.consumers {
-		if err := ConfirmSettles(ctx, k); err != nil {
-			return 0, fmt.Errorf("%s: %w", s.driver.Queues[i], err)
+		if err := confirmSettles(ctx, k); err != nil {
+			return fmt.Errorf("%s: %w", s.driver.Queues[i], err)
 		}
 	}
-	return 0, nil
+	return nil
 }
 
 // Close implements load.Session.
@@ -169,7 +149,7 @@ func (s *session) Close() error {
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
 	failures := make([]error, len(s.producers))
-	_ = s.driver.eachQueue(func(i int, _ *client.Client) error { // one failure must not leave the others open
+	_ = s.driver.eachQueue(func(i int) error { // one failure must not leave the others open
 		if s.consumers != nil && s.consumers[i] != nil {
 			s.consumers[i].Close()
 		}

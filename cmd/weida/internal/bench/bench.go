@@ -25,9 +25,6 @@ import (
 // Tool is the command's word in the names of its queues.
 const Tool = "bench"
 
-// QueuesMax limits Options.Queues. A cluster holds 100,000 queues, and a run has one more than it loads.
-const QueuesMax = 99_999
-
 // Options configure a run.
 type Options struct {
 	Queues   []int // ascending
@@ -42,6 +39,19 @@ type Options struct {
 	Duration time.Duration
 	MaxBytes int64
 	Rivals   []Rival
+	// Disposable says that the brokers exist only for this run. See runDisposable.
+	Disposable bool
+	// Listeners, unless nil, makes a disposable run load its own cluster over AMQP. It has a URL for each node, in the
+	// order of their names.
+	Listeners []string
+}
+
+// QueuesMax limits Queues. A cluster holds 100,000 queues. A run that is not disposable has one more than it loads.
+func (o *Options) QueuesMax() int {
+	if o.Disposable {
+		return 100_000
+	}
+	return 99_999
 }
 
 // broker is one of the clusters that a run measures.
@@ -57,12 +67,15 @@ type broker interface {
 type run struct {
 	*scratch.Run
 	options Options
-	brokers []broker // weida comes first
+	brokers []broker // weida comes first, unless only rivals are measured
 	report  Report
 }
 
 // Run measures all points. After a failure or an interruption, it also returns the points that it has.
 func Run(ctx context.Context, cluster remote.Cluster, o Options) (*Report, error) {
+	if o.Disposable {
+		return runDisposable(ctx, cluster, o)
+	}
 	c, err := scratch.Connect(ctx, cluster, Tool, new(terminal.Progress))
 	if err != nil {
 		return nil, err
@@ -123,6 +136,12 @@ func (r *run) complete(ctx context.Context) error {
 			wording.Size(uint64(o.MaxBytes)))
 	}
 	r.brokers = []broker{&own{Run: r.Run, want: o.Want, replicas: o.Replicas}}
+	return r.addRivals(ctx)
+}
+
+// addRivals connects to the rivals, and describes all brokers in the report.
+func (r *run) addRivals(ctx context.Context) error {
+	o := r.options
 	for _, rival := range o.Rivals {
 		b, err := rival.connect(ctx, r)
 		if err != nil {
@@ -224,9 +243,15 @@ func (r *run) pass(ctx context.Context, b broker, p Point) (Point, error) {
 	}
 	stop := r.showPass(p)
 	defer stop()
-	m := meter{admin: r.Admin, isOwn: b == r.brokers[0]}
+	_, isOwn := b.(*own)
+	m := meter{admin: r.Admin, isOwn: isOwn}
 	defer m.stop()
-	result, err := load.Run(ctx, cluster, p.Queues, spec, func() error { return m.mark(ctx) })
+	result, err := load.Run(ctx, cluster, p.Queues, spec, func() error {
+		if o.Disposable {
+			r.Progress.Say(load.MarkLine)
+		}
+		return m.mark(ctx)
+	})
 	if err != nil {
 		return p, err
 	}

@@ -5,7 +5,6 @@ import (
 	"fmt"
 
 	"weida/broker/api/status"
-	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/scratch"
@@ -17,9 +16,10 @@ import (
 // own is the context's cluster. Its queues stay from one pass to the next, until they hold too much.
 type own struct {
 	*scratch.Run
-	want     wire.Want
-	replicas int
-	queues   []string
+	want      wire.Want
+	replicas  int
+	queues    []string
+	listeners []string // of Options
 }
 
 func (b *own) describe() Broker {
@@ -62,7 +62,11 @@ func (b *own) prepare(ctx context.Context, queues int, bound int64) (load.Cluste
 		return nil, 0, err
 	}
 	b.queues = queueNames(b.Prefix, queues)
-	driver := &weidaload.Driver{Clients: []*client.Client{b.Client}, Queues: b.queues, Want: b.want, ID: Tool}
+	if b.listeners != nil {
+		driver, err := b.overAMQP(ctx)
+		return driver, bound - used, err
+	}
+	driver := &weidaload.Driver{Client: b.Client, Queues: b.queues, Want: b.want, ID: Tool}
 	return driver, bound - used, nil
 }
 

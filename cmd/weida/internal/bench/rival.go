@@ -66,8 +66,13 @@ func (r Rival) String() string {
 func (r Rival) connect(ctx context.Context, in *run) (broker, error) {
 	urls, o := lists.Map(r, (*url.URL).String), in.options
 	keep := leftoverTime + load.WarmUpFor(slices.Max(o.Queues), o.Warm) + o.Duration
+	patience := rivalPatience
+	if o.Disposable {
+		keep += disposablePatience
+		patience = disposablePatience
+	}
 	if protocolOf(r[0]) == "nats" {
-		return connectJetStream(ctx, in, urls, keep)
+		return connectJetStream(ctx, in, urls, keep, patience)
 	}
 	b := &rabbitMQ{Run: in.Run, urls: urls, replicas: o.Replicas, keep: keep}
 	driver, err := amqpload.Dial(urls, nil)
@@ -153,9 +158,9 @@ type jetStream struct {
 	keep   time.Duration
 }
 
-func connectJetStream(ctx context.Context, in *run, urls []string, keep time.Duration) (*jetStream, error) {
+func connectJetStream(ctx context.Context, in *run, urls []string, keep, patience time.Duration) (*jetStream, error) {
 	b := &jetStream{Run: in.Run, keep: keep}
-	b.driver = natsload.Driver{Replicas: in.options.Replicas, Patience: rivalPatience}
+	b.driver = natsload.Driver{Replicas: in.options.Replicas, Patience: patience}
 	for i, u := range urls {
 		if err := b.driver.Connect(u); err != nil {
 			return nil, fmt.Errorf("connect to node %d: %w", i+1, err)

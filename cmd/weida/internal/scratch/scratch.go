@@ -51,14 +51,19 @@ type Run struct {
 	release context.CancelFunc // ends the consumer of Hold
 }
 
+// New returns a run that has only its names, and no connection.
+func New(tool string, progress *terminal.Progress) *Run {
+	id := time.Now().UTC().Format("20060102-150405-") + strings.ToLower(rand.Text()[:4])
+	return &Run{Progress: progress, Prefix: toolPrefix(tool) + id + "-", tool: tool, release: func() {}}
+}
+
 // Connect connects to the cluster, and checks that the key has the rights which a run of the tool needs.
 func Connect(ctx context.Context, cluster remote.Cluster, tool string, progress *terminal.Progress) (*Run, error) {
 	options, err := cluster.Options()
 	if err != nil {
 		return nil, err
 	}
-	id := time.Now().UTC().Format("20060102-150405-") + strings.ToLower(rand.Text()[:4])
-	r := &Run{Progress: progress, Prefix: toolPrefix(tool) + id + "-", tool: tool, release: func() {}}
+	r := New(tool, progress)
 	if r.Admin, err = cluster.Admin(); err != nil {
 		return nil, err
 	}
