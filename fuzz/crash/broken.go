@@ -23,8 +23,8 @@ import (
 //     kill,pause,partition, queues stop because no replica can follow the leader.
 //   - digest: A body from a peer is accepted without a check of its digest. No fault here sends a wrong body.
 //   - directory-flush: The manifest names a new segment whose directory entry is not flushed. No run here notices that,
-//     because ext4 and xfs persist a new file's name when the file is flushed. The crash tests of wal detect it, because
-//     their simulated disk promises only what POSIX does.
+//     because ext4 and xfs persist a new file's name when the file is flushed. The crash tests of wal detect it,
+//     because their simulated disk promises only what POSIX does.
 //   - incarnation: Acknowledgements from before a node's restart still count as evidence. A run rarely notices that,
 //     because a confirmation has to fall between a power cut and that node's first response.
 var breakable = map[string]string{

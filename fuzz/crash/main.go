@@ -127,7 +127,8 @@ func commandLine(args []string, out, live io.Writer) (_ verdict.Verdict, err err
 }
 
 // verdict judges the run. It passes if no rule was violated, and every queue recovered and was drained within --heal of
-// the last fault. It is inconclusive if something is unchecked. With --break, it passes if the disabled rule was noticed.
+// the last fault. It is inconclusive if something is unchecked. With --break, it passes if the disabled rule was
+// noticed.
 func (res *result) verdict() verdict.Verdict {
 	if res.o.broken != "" {
 		return verdict.Of(!res.failed(), false)

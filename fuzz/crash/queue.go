@@ -52,8 +52,8 @@ type slot struct {
 // Some are compressed, some are bound to an exchange, and two of every three have idempotency keys.
 //
 // The producer with idempotency keys resends messages whose outcome is unknown, and some confirmed ones. Each must be
-// stored once. Half of the messages of a compressed queue have bodies that compress, in all three size classes. After the
-// drain it gets one more body of each class, which the disks must hold compressed.
+// stored once. Half of the messages of a compressed queue have bodies that compress, in all three size classes. After
+// the drain it gets one more body of each class, which the disks must hold compressed.
 func slots(o options) (list []*slot) {
 	for i := range o.queues {
 		s := &slot{name: fmt.Sprintf("q%03d", i), most: min(3, o.nodes)}

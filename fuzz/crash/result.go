@@ -113,8 +113,8 @@ func (res *result) violations() int {
 // often the history's checker has applied each rule, and found it violated:
 //
 //   - Confirmed publishes got the requested evidence. This includes accepted, which needs no commit.
-//   - A message to an exchange counts as partial or indeterminate by the first of these outcomes that it had. The counts
-//     of publishes include each copy.
+//   - A message to an exchange counts as partial or indeterminate by the first of these outcomes that it had. The
+//     counts of publishes include each copy.
 //   - Q2 counts the confirmed or delivered messages that were unsettled when their queue was audited at the end, and so
 //     had to be present. Other rules cover settled messages.
 //   - Q5b requires a consumer's first deliveries of each priority to be in order. It excuses a message that another

@@ -37,6 +37,3 @@ func (b *Bodies) Next(n int) []byte {
 	b.at += n
 	return all[b.at-n : b.at : b.at]
 }
-
-// Read implements io.Reader.
-func (b *Bodies) Read(p []byte) (int, error) { return copy(p, b.Next(min(len(p), BodyMax))), nil }

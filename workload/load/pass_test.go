@@ -5,7 +5,6 @@ import (
 	"compress/flate"
 	"context"
 	"errors"
-	"io"
 	"math"
 	"slices"
 	"sync"
@@ -217,7 +216,7 @@ func TestBodiesDoNotCompress(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, err = io.CopyBuffer(w, io.LimitReader(&Bodies{}, size), make([]byte, 256))
+	_, err = w.Write(new(Bodies).Next(size))
 	if err := errors.Join(err, w.Close()); err != nil || packed.Len() < size {
 		t.Errorf("%d bytes became %d: %v", size, packed.Len(), err)
 	}

@@ -18,8 +18,8 @@ import (
 // VolumeFlags describe the imitated cloud volume that each node gets.
 //
 // That is a loop device over memory that limits its requests and bytes a second, and adds a latency. Adjacent requests
-// count as one towards the limit, up to 256 KiB. The report counts each. The imitation uses the same cores as the nodes,
-// so a small volume stands in for a larger one under more load.
+// count as one towards the limit, up to 256 KiB. The report counts each. The imitation uses the same cores as the
+// nodes, so a small volume stands in for a larger one under more load.
 type VolumeFlags struct {
 	requests, mib  float64
 	latency        time.Duration

@@ -126,7 +126,7 @@ The node and this process each need a file descriptor for every connection.`,
   prefetch-1, workers-50         1 or 50 workers with a prefetch count of 1 acknowledge each message of a backlog.
   backlog                        Three workers with a prefetch count of 300 take 200000 messages of 200 to 1800 bytes.
   steady                         The time from a publish to its delivery, at 1000 messages a second.
-  rpc, rpc-new-queue             One caller waits for each reply, in one temporary queue or in a new one for each call.`,
+  rpc, rpc-new-queue             One caller waits for each reply, in one temporary queue or a new one for each call.`,
 	runs: 3, measure: measureTraffic,
 	flags: func(o *options, f *runner.Flags) {
 		names := lists.Map(traffic.Workloads, func(w traffic.Workload) string { return w.Name })

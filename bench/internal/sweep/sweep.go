@@ -45,8 +45,8 @@ type Bench struct {
 // queuesMax is the most queues that a cluster of weida holds.
 const queuesMax = 100_000
 
-const method = `Starts three nodes of a broker, and runs weida bench on them. It does that for each point, broker and run,
-and the brokers take turns. Every queue has three replicas and one producer. weida's asks for replicated:2:flushed.
+const method = `Starts three nodes of a broker, and runs weida bench on them. It does that for each point, broker and
+run, and the brokers take turns. Every queue has three replicas and one producer. weida's asks for replicated:2:flushed.
 
 Above 10000 queues, a point has one pass of at least a minute. A rival that fails gets a second attempt. It leaves the
 sweep at the number of queues that it does not create within --rival-limit, or at a failure with more than 1000.
