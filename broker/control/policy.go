@@ -241,8 +241,6 @@ func (s *State) InInnermostHost(m Mutation) Mutation {
 	var present string
 	exists := false
 	switch q, e := s.queues[m.Name], s.exchanges.byName[m.Name]; {
-	case !s.computesPolicies():
-		return m
 	case m.Queue != nil:
 		m.Queue = new(*m.Queue)
 		stated = &m.Queue.VirtualHost

@@ -234,12 +234,9 @@ func (s *State) restorePolicies() {
 	}
 }
 
-// WithPolicies returns a mutation whose queue, exchange or client has the spec that would take effect. Below
-// feature.ComputedPolicies, that is the mutation to propose.
+// WithPolicies returns a mutation whose queue, exchange or client has the spec that would take effect.
 func (s *State) WithPolicies(m Mutation) Mutation {
 	switch {
-	case !s.computesPolicies():
-		return s.withStoredValues(m)
 	case m.Exchange != nil:
 		return *s.effectiveExchange(&s.policies, m)
 	case m.Queue == nil:
@@ -282,7 +279,7 @@ type ExchangeEffect struct {
 }
 
 // PolicyEffects returns the queues and exchanges whose specs would differ after the mutation of a definition, in order
-// of name. With nil, it returns those that lack the values of the present policies.
+// of name. With nil, it returns the standard exchanges that have to be stored for the present policies.
 func (s *State) PolicyEffects(m *Mutation) (queues []QueueEffect, exchanges []ExchangeEffect) {
 	list := s.definitions.sorted
 	if m != nil {
@@ -297,23 +294,15 @@ func (s *State) PolicyEffects(m *Mutation) (queues []QueueEffect, exchanges []Ex
 	concerns := s.policies.differsFor(&set)
 	for _, name := range slices.Sorted(maps.Keys(s.queues)) {
 		q := s.queues[name]
-		after := q.Spec
-		switch {
-		case q.Metadata.DeletionTimestamp != 0:
-		case !s.computesPolicies() && (m == nil || concerns(q.prefix(), name)):
-			after = s.storedQueueValues(&set, q)
-		case s.computesPolicies() && concerns(q.prefix(), name):
-			after = set.queue(s.declaredQueue(q), true)
+		if q.Metadata.DeletionTimestamp != 0 || !concerns(q.prefix(), name) {
+			continue
 		}
-		if !sameQueueSpec(&after, &q.Spec) {
+		if after := set.queue(s.declaredQueue(q), true); !sameQueueSpec(&after, &q.Spec) {
 			queues = append(queues, QueueEffect{q.clone(), after})
 		}
 	}
 	for _, e := range append(s.Exchanges(), s.unstoredExchanges(&set)...) {
 		after := set.exchange(e.Metadata.Name, e.Spec.withoutPolicy(e.Metadata.Name))
-		if !s.computesPolicies() {
-			after = s.storedExchangeValues(&set, e.Metadata.Name, e.Spec)
-		}
 		if after != e.Spec && (e.Metadata.UID != 0 || after.AlternateExchange != "") {
 			exchanges = append(exchanges, ExchangeEffect{e, after})
 		}

@@ -41,10 +41,7 @@ func (s *State) readVersion11At(d *decoder) {
 	}
 }
 
-// PredatesDelayQueues reports whether the exchange or the queue with a uid has existed while delayed exchanges routed
-// each message at its publish.
-func PredatesDelayQueues(s *State, uid uint64) bool { return uid < s.delayQueuesAt }
-
+// writeDelayQueuesAt keeps the snapshot equal to that of release 0.8.0, which reads the index.
 func (s *State) writeDelayQueuesAt(add func([]byte)) {
 	if s.delayQueuesAt != 0 {
 		add(varint.Append(nil, s.delayQueuesAt))

@@ -30,7 +30,8 @@ var userPackages = []string{
 var shownPackages = []string{"weida/broker/wire"}
 
 // withdrawnNames were released, and the changelog has the upgrade step for each.
-var withdrawnNames = regexp.MustCompile(`^weida/broker\.(NoRoomError|NodeAddress|Router)\b`)
+var withdrawnNames = regexp.MustCompile(
+	`^(weida/broker\.(NoRoomError|NodeAddress|Router)|control\.QueueSpec\.ExpiresSooner)\b`)
 
 // TestExportedAPI fails when a promised name of a release is gone or has changed.
 func TestExportedAPI(t *testing.T) {

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"net/http"
 	"net/url"
 	"slices"
 
@@ -28,8 +27,7 @@ func WithConsent(ctx context.Context, shown ...status.Harm) context.Context {
 func HasConsent(ctx context.Context, harms ...status.Harm) bool {
 	shown, given := ctx.Value(consentKey{}).([]status.Harm)
 	isNew := func(h status.Harm) bool {
-		// A node of 0.7.0 names no kinds.
-		return !slices.ContainsFunc(shown, func(s status.Harm) bool { return s.Kind == h.Kind || s.Kind == "" })
+		return !slices.ContainsFunc(shown, func(s status.Harm) bool { return s.Kind == h.Kind })
 	}
 	return given && (len(shown) == 0 || !slices.ContainsFunc(harms, isNew))
 }
@@ -54,7 +52,7 @@ func unnamed(ctx context.Context, harms []status.Harm) []status.Harm {
 
 // Do sends a request that no typed call covers. If the node refuses it, Do returns both the response and an *Error.
 //
-// Do states the consent of ctx only if the node asks for it, because a node of 0.7.0 refuses the parameter.
+// Do states the consent of ctx only if the node asks for it, and only for the kinds of harm that ctx covers.
 func (c *Client) Do(ctx context.Context, r Request) (Response, error) {
 	response, err := c.deliver(ctx, r)
 	if !HasCode(err, wire.NeedsConsent) {
@@ -133,37 +131,15 @@ func (c *Client) review(ctx context.Context, r Request) ([]status.Harm, error) {
 	r.ReadOnly = true
 	r.Query.Set("review", "1")
 	review, err := call[status.Review](ctx, c, r)
-	if HasCode(err, wire.BadRequest) {
-		return c.reviewByDryRun(ctx, r)
-	}
 	if err != nil {
 		return nil, err
 	}
 	return unnamed(ctx, review.Harms), nil
 }
 
-// reviewByDryRun asks a node of 0.7.0, which tells no harm from a warning.
-func (c *Client) reviewByDryRun(ctx context.Context, r Request) ([]status.Harm, error) {
-	r.Query.Del("review")
-	r.Query.Set("dryRun", "1")
-	it, err := c.resource(ctx, r)
-	if err != nil {
-		return nil, err
-	}
-	isNew := r.Method == http.MethodPut && it.Metadata.UID == it.Metadata.ResourceVersion && it.Metadata.Generation <= 1
-	judged := it.Kind == control.KindQueue || it.Kind == control.KindExchange || it.Kind == control.KindClient
-	if isNew || !judged || !it.Changed {
-		return nil, nil
-	}
-	return lists.Map(it.Warnings, func(text string) status.Harm { return status.Harm{Text: text} }), nil
-}
-
-// Revocations lists the secrets that a client or an issuer has lost, or all if name is "". A node of 0.7.0 has none.
+// Revocations lists the secrets that a client or an issuer has lost, or all if name is "".
 func (c *Client) Revocations(ctx context.Context, name string) ([]control.Revocation, error) {
 	list, err := call[status.Revocations](ctx, c, Request{Path: "/v1/revocations", Query: set(url.Values{}, "name", name)})
-	if refused, ok := errors.AsType[*Error](err); ok && refused.Cause == status.CauseUnknownPath {
-		return nil, nil
-	}
 	if err != nil {
 		return nil, err
 	}

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"weida/broker/api/status"
-	"weida/broker/wire"
 )
 
 // These responses keep their JSON, because the command line prints it unchanged.
@@ -35,11 +34,7 @@ const DormantListed = 20
 // BriefCluster is Cluster without most of the dormant queues. GroupState.Unlisted counts them.
 func (c *Client) BriefCluster(ctx context.Context) (*Cluster, error) {
 	query := url.Values{"dormant": {strconv.Itoa(DormantListed)}}
-	cluster, err := call[Cluster](ctx, c, Request{Path: "/v1/cluster", Query: query})
-	if HasCode(err, wire.BadRequest) { // release 0.7.0 does not know the parameter
-		return c.Cluster(ctx)
-	}
-	return cluster, err
+	return call[Cluster](ctx, c, Request{Path: "/v1/cluster", Query: query})
 }
 
 // SettledCluster is BriefCluster. A new cluster raises its version just after its start, so SettledCluster

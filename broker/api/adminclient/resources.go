@@ -15,7 +15,6 @@ import (
 	"weida/broker/api/status"
 	"weida/broker/control"
 	"weida/broker/control/kinds"
-	"weida/broker/wire"
 )
 
 // pageSize is the number of resources that one request lists.
@@ -168,10 +167,6 @@ func (c *Client) ListWith(ctx context.Context, kind control.Kind, o ListOptions)
 		query.Set("delays", "0")
 	}
 	items, version, err = pages[*Resource](ctx, c, Path(kind, ""), query)
-	if query.Has("delays") && HasCode(err, wire.BadRequest) { // a node of 0.7.0, whose cluster has no such queues
-		o.Delays = false
-		items, version, err = pages[*Resource](ctx, c, Path(kind, ""), o.query())
-	}
 	for _, r := range items {
 		if err := r.check(); err != nil {
 			return nil, 0, &BadResponseError{c.Address(), err}

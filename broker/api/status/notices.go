@@ -28,13 +28,6 @@ const reasonDueMessages = "DueMessages"
 // notice does not make the cluster unhealthy.
 const ReasonDataLoss = "DataLoss"
 
-// The reasons of the reports on policies that a control leader of release 0.7.0 makes.
-const (
-	ReasonOwnValues        = "OwnValues"        // values of queues or exchanges hold against policies
-	ReasonImportedPolicies = "ImportedPolicies" // stored policies have not fully replaced imported ones
-	ReasonOtherHost        = "OtherHost"        // resources take no policy, because their names lie in another host
-)
-
 // notices lists the connectors that do not run, the nodes that cannot be emptied, the nodes' other lasting errors,
 // the queues whose dead letters wait or whose spec cannot be met, those that have had a data-loss event, the
 // stopped bindings, and the certificates that need attention.
@@ -59,10 +52,6 @@ func (c *census) notices() []Notice {
 	for i := range c.Facts {
 		node := c.nameOf(&c.Facts[i])
 		for _, f := range c.Facts[i].Failures {
-			if f.Reason == ReasonOwnValues || f.Reason == ReasonImportedPolicies || f.Reason == ReasonOtherHost {
-				list = append(list, Notice{Object: "definition/*", State: "overruled", Reason: f.Reason, Message: f.Message})
-				continue
-			}
 			object, changing := "node/"+node, false // it cannot clean up after a resource that is gone
 			if f.UID == ControlID {
 				object, changing = ControlName, true

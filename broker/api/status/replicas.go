@@ -7,7 +7,7 @@ import (
 	"weida/broker/control"
 )
 
-// Start describes the start of a node's process. A node of release 0.7.0 reports none.
+// Start describes the start of a node's process.
 type Start struct {
 	ID          string `json:"id"`          // random for each start
 	Incarnation uint64 `json:"incarnation"` // counts the starts of the data directory

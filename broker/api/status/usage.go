@@ -8,7 +8,7 @@ type UsageList struct {
 // NodeUsage has the usage of one node.
 type NodeUsage struct {
 	Node  string `json:"node"`
-	Usage *Usage `json:"usage"` // nil if the node does not answer, or runs release 0.7.0
+	Usage *Usage `json:"usage"` // nil if the node does not answer
 }
 
 // Usage counts how busy the parts of a node have been since its start. Times are in seconds.

@@ -2,7 +2,6 @@ package engine
 
 import (
 	"weida/broker/control"
-	"weida/broker/control/feature"
 	"weida/broker/queue"
 )
 
@@ -13,8 +12,7 @@ func (p *Producer) SetRouter() { p.ofRouter = true }
 
 // marksRouted reports whether the queue records that a node has written the exchange of the producer's messages.
 func (p *Producer) marksRouted() bool {
-	return (p.ofRouter || queue.IsRoutedMover(p.id)) && HandsOver(p.q.spec.Load()) &&
-		p.q.proposer.reached(feature.HandOver)
+	return (p.ofRouter || queue.IsRoutedMover(p.id)) && HandsOver(p.q.spec.Load())
 }
 
 // HandsOver reports whether a queue with a spec outlasts its last consumer, and then ends.

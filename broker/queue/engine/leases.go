@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"time"
 
-	"weida/broker/control/feature"
 	"weida/broker/queue"
 	"weida/broker/wire"
 )
@@ -57,13 +56,11 @@ func (q *Queue) ProposeSettlements(identity [32]byte, list []Settlement, done fu
 			q.clock.noteExtension(commands[i].Delay)
 		}
 	}
-	if q.proposer.reached(feature.LeasedAgain) {
-		q.Read(func(s *queue.State) {
-			for i := range commands {
-				commands[i].LeasedAgain = s.HasClosedLease(commands[i].Offset, commands[i].Token)
-			}
-		})
-	}
+	q.Read(func(s *queue.State) {
+		for i := range commands {
+			commands[i].LeasedAgain = s.HasClosedLease(commands[i].Offset, commands[i].Token)
+		}
+	})
 	codes := make([]wire.Code, len(list))
 	finish := func(codes []wire.Code, err *wire.Error) {
 		done(codes, err)

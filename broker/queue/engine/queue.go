@@ -169,9 +169,6 @@ func (q *Queue) Clock() Clock { return q.o.Clock }
 // WallClock returns the time of day of Options.WallClock.
 func (q *Queue) WallClock() time.Time { return q.o.WallClock() }
 
-// Allows reports whether the queue may write the commands of a cluster version.
-func (q *Queue) Allows(version uint32) bool { return q.proposer.reached(version) }
-
 // Group returns the queue's log. Stopping it also ends this node's leader term.
 func (q *Queue) Group() raftstore.Group { return q.proposer.group }
 

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"math"
 
-	"weida/broker/control/feature"
 	"weida/broker/queue"
 	"weida/broker/wire"
 )
@@ -70,9 +69,6 @@ func (p *Producer) describeRestored(c *queue.Command, f *wire.Publish) {
 	}
 	if c.Age, c.Dead = r.Age, deadReasons[r.Dead]; c.Dead != 0 {
 		c.Attempt = r.Attempts
-	}
-	if c.Age >= wire.AgeSpared && !p.q.proposer.reached(feature.ComputedPolicies) {
-		c.Age = 1
 	}
 	if len(f.CopiedTo) > 0 {
 		c.CopiedTo = new(queue.Offsets(f.CopiedTo))

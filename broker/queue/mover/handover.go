@@ -36,7 +36,6 @@ func (m *Mover) handOver(ctx context.Context) (first *moveFailure) {
 	if m.q.MayHandOver() && !m.port.CatchUp(ctx) {
 		return failure(wire.NotReady, "this node may not know the latest bindings")
 	}
-	m.chooseRules()
 	failed := make(map[uint64]bool) // their later messages stay too, so that each key keeps its order
 	for from, more := uint64(0), true; more && m.q.MayHandOver(); {
 		var page []queue.Message

@@ -89,7 +89,6 @@ type Mover struct {
 	q      *engine.Queue
 	source moveSource
 	port   Port
-	rules  moveRules // of the current step
 
 	stream Stream // nil unless it is open
 	target Target // of stream
@@ -168,7 +167,6 @@ func (m *Mover) commit(ctx context.Context, c queue.Command) (queue.Effect, *mov
 func (m *Mover) Step(ctx context.Context) (wait time.Duration, idle bool) {
 	due := m.q.MoveDue()
 	moving := due && read(m.q, (*queue.State).Moving) != 0
-	m.chooseRules()
 	m.endRest()
 	var failure *moveFailure
 	switch {

@@ -44,7 +44,7 @@ func (p *deadLetterPlanner) overQuota() (uids []uint64) {
 
 // hasRoomToOwe reports whether the queue may owe one more dead letter.
 func (p *deadLetterPlanner) hasRoomToOwe(msg *queue.Message) bool {
-	return p.m.rules.owes && p.owedBytes+msg.Length+queue.MessageCost <= OwedBytesMax
+	return p.owedBytes+msg.Length+queue.MessageCost <= OwedBytesMax
 }
 
 // forgoes reports whether a blocked target misses its copy of a message that is safe in another queue.

@@ -182,7 +182,7 @@ func (p *deadLetterPlanner) add(msg *queue.Message, route *deadLetterRoute, need
 		if plan.target != nil && differs {
 			return false // it begins the next move
 		}
-		routed := need.target.hashed && engine.HandsOver(&need.target.Spec) && p.m.rules.handsOver
+		routed := need.target.hashed && engine.HandsOver(&need.target.Spec)
 		plan.stamp.Routed = plan.stamp.Routed || routed
 		plan.stamp.Restored = restored
 		plan.stamp.Delays = delays

@@ -86,7 +86,6 @@ func (m *Mover) Redrive(ctx context.Context, req RedriveRequest) RedriveResult {
 	if req.DryRun {
 		res.HeaderBytes, res.Grouped = make(map[string]uint64), make(map[string]uint64)
 	}
-	m.chooseRules()
 	m.redriving = true
 	defer func() { m.redriving = false }()
 	if f := m.redrive(ctx, &req, &res); f != nil {
@@ -370,7 +369,6 @@ func (m *Mover) finish(ctx context.Context) *moveFailure {
 		} else if !moving {
 			return nil
 		}
-		m.chooseRules()
 		if f := m.advance(ctx); f != nil && f.takenBack {
 			return f
 		} else if f != nil {

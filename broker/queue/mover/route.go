@@ -72,7 +72,7 @@ func (m *Mover) newRouter() *deadLetterRouter {
 	r := &deadLetterRouter{m: m, view: m.q.View(), policy: spec.Delivery, routes: make(map[routedBy]*deadLetterRoute)}
 	m.port.Registry(func(s *control.State) {
 		r.routesVersion = control.RoutesOf(s).Version()
-		m.wide.renew(wideBasis{s.Version(), spec.Delivery, spec.Replicas, spec.Durability, m.rules})
+		m.wide.renew(wideBasis{s.Version(), spec.Delivery, spec.Replicas, spec.Durability})
 	})
 	if spec.Delays {
 		r.stamp.Due = true
@@ -191,7 +191,7 @@ func (r *deadLetterRouter) routeKeys(keys routedBy) *deadLetterRoute {
 		return false
 	}
 	m := routing.Message{Header: func(string) (string, bool) { return "", reads() }}
-	if r.m.rules.holds && !r.stamp.Due {
+	if !r.stamp.Due {
 		m.AsksDelay = reads
 	}
 	route = r.lookUp(keys, m)
@@ -238,9 +238,7 @@ func (r *deadLetterRouter) readable(msg *queue.Message, h wire.Headers, past *me
 		Queue: r.m.q.Name(), Reason: msg.Dead.String(), Time: math.MaxInt64, Exchange: h.Get(wire.HeaderExchange),
 	})
 	m := properties.DeadLetter(h, died, r.m.q.Spec().VirtualHost+"/")
-	if r.m.rules.holds {
-		m.AsksDelay = func() bool { return past.asksForDelay }
-	}
+	m.AsksDelay = func() bool { return past.asksForDelay }
 	return m
 }
 

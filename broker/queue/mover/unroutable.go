@@ -91,7 +91,6 @@ func (m *Mover) dropUnroutable(ctx context.Context, earlier *deadLetterPlan) (*d
 	if !m.port.CatchUp(ctx) {
 		m.dropsFrom = m.q.Clock().Now().Add(catchUpPause)
 	}
-	m.chooseRules() // the registry may have learned of a higher version
 	plan := m.planDeadLetters()
 	if offsets := inBoth(earlier.unawaited, plan.unawaited); len(offsets) > 0 {
 		e, f := m.commit(ctx, queue.Command{Kind: queue.EndDead, Move: &queue.MoveRequest{Offsets: offsets}})

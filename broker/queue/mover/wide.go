@@ -31,7 +31,6 @@ type wideBasis struct {
 	policy     control.DeliveryPolicy
 	replicas   int
 	durability control.Durability
-	rules      moveRules
 }
 
 // renew forgets the routes of another basis.

@@ -51,7 +51,7 @@ type Report struct {
 	Pending map[uint64]int64 `json:"pending,omitempty"`
 	// Borrowed has the debt that the node has added since its start, likewise.
 	Borrowed map[uint64]int64 `json:"borrowed,omitempty"`
-	// Next is for the next request. Release 0.7.0 leaves it out, and reports all sizes each time.
+	// Next is for the next request.
 	Next Cursor `json:"next,omitzero"`
 
 	node  uint64 // that has answered; 0 is this one

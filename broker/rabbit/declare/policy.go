@@ -12,15 +12,13 @@ import (
 	"weida/broker/api/harm"
 	"weida/broker/api/status"
 	"weida/broker/control"
-	"weida/broker/control/feature"
 	"weida/broker/endpoint"
 	"weida/broker/wire"
 	"weida/internal/host/wait"
 )
 
 // The registry itself gives queues and exchanges the values of their policies. This file does the rest. It stores a
-// standard exchange once a policy gives it an alternate exchange. Below feature.ComputedPolicies, it also writes the
-// values into the specs.
+// standard exchange once a policy gives it an alternate exchange.
 
 const (
 	// reconcileDelay lets changes accumulate, and lets the request that has made one apply the policies itself.
@@ -39,15 +37,7 @@ func (s *Scope) withAdminRole() requester {
 // role admin, under the caller's name. A dry run only checks.
 func (s *Scope) WritePolicy(ctx context.Context, m *control.Mutation, dry bool) error {
 	var version uint64
-	var hasImported bool
-	s.Read(func(state *control.State) {
-		version = state.Version()
-		hasImported = state.HasImportedValues(s.Prefix)
-	})
-	if hasImported {
-		return mismatch("the virtual host has imported policies, which can be changed from cluster version %d on; "+
-			"upgrade all nodes", feature.ComputedPolicies)
-	}
+	s.Read(func(state *control.State) { version = state.Version() })
 	if err := s.checkPolicy(ctx, m); err != nil {
 		return err
 	}
@@ -76,10 +66,10 @@ func (s *Scope) WritePolicy(ctx context.Context, m *control.Mutation, dry bool) 
 
 // update applies a spec to a resource that has a version, or creates one without. It acts with the role admin, under
 // the caller's name. setBy is the client whose permissions a dead-letter route or an alternate exchange is to need.
-func (s *Scope) update(ctx context.Context, m *adminclient.Manifest, version uint64, setBy string, cut bool) error {
+func (s *Scope) update(ctx context.Context, m *adminclient.Manifest, version uint64, setBy string) error {
 	ctx = httpapi.WithSetter(ctx, setBy)
 	return s.withAdminRole().change(ctx, func(api *adminclient.Client) (uint64, error) {
-		updated, err := api.Apply(ctx, m, adminclient.ChangeOptions{Expected: &version, CutHistory: cut})
+		updated, err := api.Apply(ctx, m, adminclient.ChangeOptions{Expected: &version})
 		if err != nil {
 			return 0, err
 		}
@@ -90,18 +80,8 @@ func (s *Scope) update(ctx context.Context, m *adminclient.Manifest, version uin
 // checkPolicy returns a refusal if a queue cannot take the values that the mutation of a policy gives it.
 func (s *Scope) checkPolicy(ctx context.Context, m *control.Mutation) error {
 	var queues []control.QueueEffect
-	var computed bool
-	s.Read(func(state *control.State) {
-		queues, _ = state.PolicyEffects(m)
-		computed = state.ClusterVersion() >= feature.ComputedPolicies
-	})
-	return Each(queues, func(e *control.QueueEffect) error {
-		err := s.checkDefaults(ctx, m.Name, e)
-		if err == nil && !computed {
-			_, err = s.checkRemovals(ctx, e)
-		}
-		return err
-	})
+	s.Read(func(state *control.State) { queues, _ = state.PolicyEffects(m) })
+	return Each(queues, func(e *control.QueueEffect) error { return s.checkDefaults(ctx, m.Name, e) })
 }
 
 // checkDefaults refuses a change of a definition that leaves present messages to a bound of their queue's defaults.
@@ -132,40 +112,23 @@ func (s *Scope) liveOf(ctx context.Context, name string) (*status.Live, error) {
 	return described.Live, nil
 }
 
-// applyPolicies gives the resources the values of their policies that they lack. It goes on after an error, and
+// applyPolicies stores the standard exchanges that policies give an alternate exchange. It goes on after an error, and
 // returns the first. The caller needs no permission.
 func (s *Scope) applyPolicies(ctx context.Context) error {
 	return untilDecided(func() error {
-		var queues []control.QueueEffect
 		var exchanges []control.ExchangeEffect
-		s.Read(func(state *control.State) { queues, exchanges = state.PolicyEffects(nil) })
+		s.Read(func(state *control.State) { _, exchanges = state.PolicyEffects(nil) })
 		failed, fail := context.WithCancelCause(context.Background())
 		defer fail(nil)
-		note := func(err error) {
-			if err != nil {
-				fail(err)
-			}
-		}
 		_ = Each(exchanges, func(e *control.ExchangeEffect) error {
 			m := adminclient.NewManifest(control.KindExchange, e.Before.Metadata.Name, e.After)
-			note(s.update(ctx, m, e.Before.Metadata.ResourceVersion, "", false))
-			return nil
-		})
-		_ = Each(queues, func(e *control.QueueEffect) error {
-			note(s.applyToQueue(ctx, e))
+			if err := s.update(ctx, m, e.Before.Metadata.ResourceVersion, ""); err != nil {
+				fail(err)
+			}
 			return nil
 		})
 		return context.Cause(failed)
 	})
-}
-
-func (s *Scope) applyToQueue(ctx context.Context, e *control.QueueEffect) error {
-	cut, err := s.checkRemovals(ctx, e)
-	if err != nil {
-		return err
-	}
-	m := adminclient.NewManifest(control.KindQueue, e.Before.Metadata.Name, e.After)
-	return s.update(ctx, m, e.Before.Metadata.ResourceVersion, e.SetterOf(), cut)
 }
 
 // awaitSpecs waits briefly until the queues have put the specs into effect that they have got since a version of the
@@ -184,30 +147,6 @@ func (d *Declarer) awaitSpecs(ctx context.Context, since uint64) {
 	}
 }
 
-// checkRemovals refuses a lower time to live or limit of history that would delete messages at once. It reports
-// whether the spec keeps less history.
-func (s *Scope) checkRemovals(ctx context.Context, e *control.QueueEffect) (cuts bool, _ error) {
-	lowersTTL, cuts := e.After.ExpiresSooner(&e.Before.Spec), e.After.KeepsLessHistory(e.Before.Spec)
-	if !lowersTTL && !cuts {
-		return false, nil
-	}
-	live, err := s.liveOf(ctx, e.Before.Metadata.Name)
-	if err != nil {
-		return false, err
-	}
-	subject, limits := fmt.Sprintf("the queue %.160q", e.Before.Metadata.Name), e.After.History
-	deletes := lowersTTL && live.OldestAgeSeconds >= time.Duration(e.After.Delivery.TTL).Seconds()
-	if kept := live.History; cuts && kept != nil && kept.Messages > 0 {
-		deletes = (limits.Age != 0 && kept.OldestAgeSeconds >= time.Duration(limits.Age).Seconds()) ||
-			(limits.Bytes != 0 && kept.Bytes > limits.Bytes)
-	}
-	if deletes {
-		return false, mismatch("%s has messages that the policy would delete at once; consume them first, or upgrade "+
-			"all nodes to cluster version %d", subject, feature.ComputedPolicies)
-	}
-	return cuts, nil
-}
-
 // ReconcilePolicies calls applyPolicies after changes, until ctx ends. It is for the control leader.
 func (d *Declarer) ReconcilePolicies(ctx context.Context) {
 	const from = "policies"
@@ -215,8 +154,7 @@ func (d *Declarer) ReconcilePolicies(ctx context.Context) {
 	var reported string
 	for wait.Sleep(ctx, reconcileDelay) {
 		var seen []control.Definition
-		var version uint64
-		d.Read(func(state *control.State) { seen, version = state.Definitions(), state.Version() })
+		d.Read(func(state *control.State) { seen = state.Definitions() })
 		limited, cancel := context.WithTimeout(ctx, Timeout)
 		err := s.applyPolicies(limited)
 		cancel()
@@ -232,9 +170,6 @@ func (d *Declarer) ReconcilePolicies(ctx context.Context) {
 		}
 		d.Await(ctx, func(state *control.State) bool {
 			now := state.Definitions() // the registry replaces a list that changes
-			if state.ClusterVersion() < feature.ComputedPolicies {
-				return len(now)+len(seen) > 0 && state.Version() != version
-			}
 			return len(now) > 0 && (len(now) != len(seen) || &now[0] != &seen[0])
 		})
 	}

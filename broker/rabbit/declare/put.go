@@ -70,7 +70,7 @@ func (s *Scope) putExistingQueue(ctx context.Context, q *control.Queue, d *defin
 		adopted := q.Spec
 		adopted.DeclaredArguments = spec.DeclaredArguments
 		m := adminclient.NewManifest(q.Kind, q.Metadata.Name, adopted)
-		if err := s.update(ctx, m, q.Metadata.ResourceVersion, q.Status.SetBy, false); err != nil {
+		if err := s.update(ctx, m, q.Metadata.ResourceVersion, q.Status.SetBy); err != nil {
 			return err
 		}
 	}
@@ -161,7 +161,7 @@ func (s *Scope) putExistingExchange(ctx context.Context, e *control.Exchange, d 
 		record.Exempt = former.Exempt
 		adopted.DeclaredArguments = record.String()
 		m := adminclient.NewManifest(e.Kind, name, adopted)
-		if err := s.update(ctx, m, e.Metadata.ResourceVersion, e.Status.SetBy, false); err != nil {
+		if err := s.update(ctx, m, e.Metadata.ResourceVersion, e.Status.SetBy); err != nil {
 			return err
 		}
 	}

@@ -28,6 +28,6 @@ func (s *Scope) adoptRetries(ctx context.Context, q *control.Queue, declared *co
 		ctx, cancel := context.WithTimeout(ctx, briefCatchUp)
 		defer cancel()
 		m := adminclient.NewManifest(q.Kind, q.Metadata.Name, spec)
-		_ = s.update(ctx, m, q.Metadata.ResourceVersion, q.Status.SetBy, false) // the next declare tries again
+		_ = s.update(ctx, m, q.Metadata.ResourceVersion, q.Status.SetBy) // the next declare tries again
 	}
 }

@@ -71,7 +71,7 @@ var mutations = []mutation{
 	},
 	{
 		name: "a delayed message is routed at its publish", file: "session/exchange/finder.go",
-		old: "s.ClusterVersion() >= feature.DelayQueues", new: "s.ClusterVersion() > feature.DelayQueues",
+		old: "if !m.asIfDue {", new: "if false {",
 		finding: "with a delay of [1-9].* is misrouted",
 	},
 	{

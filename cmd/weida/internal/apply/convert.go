@@ -6,7 +6,6 @@ import (
 
 	"weida/broker/api/adminclient"
 	"weida/broker/control"
-	"weida/broker/control/feature"
 	"weida/broker/control/kinds"
 	"weida/internal/lists"
 )
@@ -17,9 +16,6 @@ func Convert(ctx context.Context, a *adminclient.Client, all []*adminclient.Mani
 	mutations := lists.Map(all, mutationOf)
 	if !slices.ContainsFunc(mutations, func(m control.Mutation) bool { return m.NeedsConversion() }) {
 		return all, nil
-	}
-	if upgraded, err := computesPolicies(ctx, a); !upgraded {
-		return all, err
 	}
 	queues, err := listOf[control.Queue](ctx, a, control.KindQueue)
 	if err != nil {
@@ -73,12 +69,6 @@ func mutationOf(m *adminclient.Manifest) control.Mutation {
 		mutation.Defaults = &control.TakeDefaults{Restored: m.RestoredDefaults}
 	}
 	return mutation
-}
-
-// computesPolicies waits briefly for a cluster that is about to raise its version, as a new one is.
-func computesPolicies(ctx context.Context, a *adminclient.Client) (bool, error) {
-	cluster, err := a.SettledCluster(ctx)
-	return err == nil && cluster.ClusterVersion.Current >= feature.ComputedPolicies, err
 }
 
 func listOf[T any](ctx context.Context, a *adminclient.Client, kind control.Kind) ([]T, error) {

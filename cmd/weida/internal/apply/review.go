@@ -88,8 +88,8 @@ func IsUnanswered(err error) bool {
 	return err != nil && (exit.Status(err) != exit.Refused || adminclient.HasCode(err, wire.NotCommitted))
 }
 
-// reviewTogether judges each spec after those that are sent before it, if that can matter. A node of 0.7.0 refuses
-// that, and so does any node for a caller without the role admin.
+// reviewTogether judges each spec after those that are sent before it, if that can matter. A node refuses
+// that for a caller without the role admin.
 func (b *binder) reviewTogether(ctx context.Context, all []*adminclient.Manifest, o adminclient.ChangeOptions) (
 	map[*adminclient.Manifest][]status.Harm, error,
 ) {

@@ -37,7 +37,7 @@ func (b *backupRun) isEmpty(ctx context.Context, queues []*adminclient.Resource)
 	if len(run) == 0 {
 		return false
 	}
-	found, _ := b.api.EmptyQueues(ctx, run) // without an answer, as from a node of 0.7.0, the queues are read
+	found, _ := b.api.EmptyQueues(ctx, run) // without an answer, the queues are read
 	for _, q := range found {
 		b.empty[q.UID] = true
 	}

@@ -12,7 +12,6 @@ import (
 	"weida/broker/api/status"
 	"weida/broker/api/wording"
 	"weida/broker/control"
-	"weida/broker/control/feature"
 	"weida/cmd/weida/internal/apply"
 	"weida/cmd/weida/internal/archive"
 	"weida/cmd/weida/internal/terminal"
@@ -35,9 +34,6 @@ func (b *backupRun) saveRevocations(ctx context.Context) error {
 
 // remember adds the revocations of a backup to the cluster's.
 func (r *restoreRun) remember(ctx context.Context, list []archive.Revocation) error {
-	if r.version < feature.Revocations {
-		return nil
-	}
 	return r.api.Remember(ctx, lists.Map(list, func(r archive.Revocation) control.Revocation {
 		return control.Revocation(r)
 	}))

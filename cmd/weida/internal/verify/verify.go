@@ -19,8 +19,6 @@ import (
 	"os"
 	"time"
 
-	"weida/broker/api/adminclient"
-	"weida/broker/api/status"
 	"weida/broker/api/wording"
 	"weida/cmd/weida/internal/exit"
 	"weida/cmd/weida/internal/remote"
@@ -127,27 +125,19 @@ func (r *run) prepare(ctx context.Context) error {
 }
 
 func errSilent(node string) error {
-	return exit.Errorf(exit.Unreachable, "node %s does not answer, or runs an older release; nothing was sent; a run "+
-		"begins with all nodes", node)
+	return exit.Errorf(exit.Unreachable, "node %s does not answer; nothing was sent; a run begins with all nodes", node)
 }
 
 // firstPoll fails unless every node answers for its replicas.
 func (r *run) firstPoll(ctx context.Context) (*poll, error) {
 	first, err := r.plan.ask(ctx, r.Admin)
-	refusal, _ := errors.AsType[*adminclient.Error](err)
-	tooOld := refusal != nil && refusal.Cause == status.CauseUnknownPath
-	if err != nil && !tooOld {
+	if err != nil {
 		return nil, err
 	}
 	for _, x := range first.replicas() {
 		if !x.Answers {
 			return nil, errSilent(x.Node)
 		}
-		tooOld = tooOld || x.Start.ID == ""
-	}
-	if tooOld {
-		return nil, exit.Errorf(exit.Refused, "a node runs an older release, which does not report its starts; nothing "+
-			"was sent; upgrade all nodes first")
 	}
 	return first, nil
 }
