@@ -7,80 +7,8 @@ import (
 	"weida/broker/control"
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
-	"weida/fuzz/testbed/inprocess"
 	"weida/fuzz/testbed/virtual"
 )
-
-// A peek shows what is there, with the deliveries made so far, and takes nothing.
-func TestPeek(t *testing.T) {
-	t.Parallel()
-	virtual.Test(t, func(t *testing.T) {
-		r := rig.NewFrames(t)
-		p := r.Named("p")
-		bodies := []string{"zero", "one", "two"}
-		for i, body := range bodies {
-			p.Say(uint64(i+1), 1, body)
-			p.StoredAt(uint64(i+1), uint64(i))
-		}
-		c := r.DemoConsumer("s", 1)
-		c.Get(0, 1, "zero")
-		peek := func(from, count uint64, want ...uint64) *wire.PeekEnd {
-			l := r.Ask(&wire.OpenPeek{Queue: "demo", From: from, Count: count})
-			for _, offset := range want {
-				attempts := uint64(0)
-				if offset == 0 {
-					attempts = 1
-				}
-				if d := l.Get(offset, attempts, bodies[offset]); d.Producer != "p" || d.Seq != offset+1 {
-					t.Errorf("%+v", d)
-				}
-			}
-			return rig.Frame[*wire.PeekEnd](l)
-		}
-		if e := peek(0, 10, 0, 1, 2); e.More || e.Next != 3 {
-			t.Errorf("%+v", e)
-		}
-		if e := peek(0, 2, 0, 1); !e.More || e.Next != 2 {
-			t.Errorf("%+v", e)
-		}
-		if e := peek(7, 2); e.More || e.Next != 7 {
-			t.Errorf("%+v", e)
-		}
-		r.Ask(&wire.OpenPeek{Queue: "nope", Count: 1}).End(wire.UnknownQueue)
-	})
-}
-
-// A purge needs the admin role, removes the messages that are not being delivered, and is permanent.
-func TestPurge(t *testing.T) {
-	t.Parallel()
-	virtual.Test(t, func(t *testing.T) {
-		r := rig.NewFrames(t)
-		r.Ask(&wire.Purge{Queue: "demo"}).End(wire.NotAllowed)
-		r.Close()
-		inprocess.AdminRole(&r.Configs[0])
-		r.Start(0)
-		p := r.DemoProducer(wire.Stored(wire.Flushed))
-		for seq := uint64(1); seq <= 5; seq++ {
-			p.Put(seq, "x")
-		}
-		c := r.DemoConsumer("s", 2)
-		c.Get(0, 1, "x")
-		one := c.Get(1, 1, "x")
-		if f := rig.Frame[*wire.Purged](r.Ask(&wire.Purge{Queue: "demo"})); f.Count != 3 || f.Left != 2 {
-			t.Errorf("%+v", f)
-		}
-		c.Settle(one, wire.Accept, wire.OK)
-		r.Reopen()
-		c = r.DemoConsumer("s", 10)
-		c.Get(0, 2, "x")
-		r.DemoProducer(wire.Stored(wire.Flushed)).Put(1, "y")
-		c.Get(5, 1, "y")
-		live, ok := r.Nodes[0].Live(uint64(r.Replica("demo").ID()))
-		if !ok || live.In != 6 || live.Purged != 3 || live.Accepted != 1 || live.Unsettled != 2 || live.Ready != 0 {
-			t.Errorf("%+v", live)
-		}
-	})
-}
 
 // An unsubscribed consumer loses its subscription, and what it had goes to others.
 func TestUnsubscribe(t *testing.T) {

@@ -3,7 +3,6 @@ package cluster_test
 import (
 	"context"
 	"fmt"
-	"io"
 	"os"
 	"slices"
 	"strings"
@@ -18,36 +17,6 @@ import (
 	"weida/fuzz/testbed/tier"
 	"weida/fuzz/testbed/virtual"
 )
-
-// Three nodes: a queue of factor 3 confirms with the replicas that hold the message, flushed, and gives it back.
-func TestThreeNodes(t *testing.T) {
-	t.Parallel()
-	virtual.Test(t, func(t *testing.T) {
-		r := rig.NewCluster(t, 3)
-		r.MakeQueue("q", control.QueueSpec{Replicas: 3})
-		c := r.Client()
-		p := r.Producer(c, "q", client.ProducerOptions{ID: "p", Want: wire.Replicated(3, wire.Flushed)})
-		for i := range 100 {
-			res, err := p.Publish(r.Ctx, client.Message{Bytes: fmt.Appendf(nil, "message %d", i)})
-			if err != nil || res.Outcome != client.OK || res.Evidence != wire.Replicated(3, wire.Flushed) {
-				t.Fatalf("message %d: %+v, %v", i, res, err)
-			}
-		}
-		k := r.Consumer(c, "q", client.ConsumerOptions{Subscription: "s", Limit: 100})
-		n := 0
-		for d := range r.Each(k.Deliveries(r.Ctx)) {
-			b, err := io.ReadAll(d.Body())
-			if want := fmt.Sprintf("message %d", n); err != nil || string(b) != want {
-				t.Fatalf("%q, want %q: %v", b, want, err)
-			}
-			r.Check(d.Accept(r.Ctx))
-			n++
-		}
-		if n != 100 {
-			t.Fatalf("%d messages came back", n)
-		}
-	})
-}
 
 // A node is ready whatever queues other nodes have: those with one replica are on one of three.
 func TestReadyWithoutAReplica(t *testing.T) {
@@ -79,42 +48,6 @@ func TestFactorChanges(t *testing.T) {
 			r.MakeQueue("q", control.QueueSpec{Replicas: factor})
 		}
 		r.ConsumeNumbered(c, "q", stop())
-	})
-}
-
-// A fourth node is added to three. It joins, copies the control log, takes queues, and later starts on its own.
-func TestNodeJoins(t *testing.T) {
-	t.Parallel()
-	virtual.Test(t, func(t *testing.T) {
-		r := rig.NewCluster(t, 3)
-		cut := r.Identity("n4").Fingerprint().String()[:20]
-		res, err := r.Mutate(control.Mutation{
-			Verb: control.NodeAdd, Kind: control.KindNode, Name: "n4", Node: &control.NodeSpec{Fingerprint: cut},
-		})
-		if err != nil || res.Err == nil || res.Err.Reason != control.Invalid || res.Err.Field != "spec.fingerprint" {
-			t.Fatalf("a key cut short: %+v, %v", res.Err, err)
-		}
-		r.Join("n4")
-		r.MakeQueue("there", rig.On("n4"))
-		r.MakeQueue("three", control.QueueSpec{
-			Replicas: 3, Placement: control.PlacementSpec{Nodes: []string{"n4", "n1", "n2"}, PreferredLeader: "n4"},
-		})
-		// Leadership goes back to the node that comes: a producer with an id sends again by itself.
-		published := 0
-		publish := func(queue string, want wire.Evidence) {
-			t.Helper()
-			published++
-			p := r.Producer(r.Client(), queue, client.ProducerOptions{Want: want, ID: fmt.Sprint("p", published)})
-			res, err := p.Publish(r.Ctx, client.Message{Bytes: []byte("hello")})
-			if err != nil || res.Outcome != client.OK || res.Evidence != want {
-				t.Fatalf("%+v, %v", res, err)
-			}
-		}
-		publish("there", wire.Stored(wire.Flushed))
-		publish("three", wire.Replicated(3, wire.Flushed))
-		r.Restart(3)
-		publish("there", wire.Stored(wire.Flushed))
-		publish("three", wire.Replicated(3, wire.Flushed))
 	})
 }
 

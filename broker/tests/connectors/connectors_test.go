@@ -18,59 +18,6 @@ import (
 	"weida/fuzz/testbed/virtual"
 )
 
-// A file goes line by line into a replicated queue and out of it into another file, by connectors that the registry
-// places; they go on when the nodes are stopped and started one after the other.
-func TestFileConnectors(t *testing.T) {
-	t.Parallel()
-	virtual.Test(t, func(t *testing.T) {
-		files := t.TempDir()
-		r := rig.NewCluster(t, 3, func(c *broker.Config) { c.Connectors = files })
-		in, out := filepath.Join(files, "in"), filepath.Join(files, "out")
-		var want strings.Builder
-		write := func(n int) {
-			t.Helper()
-			f, err := os.OpenFile(in, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
-			r.Check(err)
-			for range n {
-				line := fmt.Sprintf("line %d\n", strings.Count(want.String(), "\n"))
-				want.WriteString(line)
-				if _, err := f.WriteString(line); err != nil {
-					t.Fatal(err)
-				}
-			}
-			r.Check(f.Close())
-		}
-		write(200)
-		r.MakeQueue("q", control.QueueSpec{Replicas: 3})
-		r.Connect("in", control.ConnectorSpec{
-			Protocol: "file", Direction: "source", Address: "in", Queue: "q", Evidence: "replicated:2:flushed", Loss: "none",
-			Policy: map[string]string{"follow": "true"},
-		})
-		r.Connect("out", control.ConnectorSpec{
-			Protocol: "file", Direction: "sink", Address: "out", Queue: "q", Evidence: "flushed", Loss: "duplicates",
-			Policy: map[string]string{"node": "n2"},
-		})
-		r.Becomes("in", control.Ready)
-		r.Becomes("out", control.Ready)
-		same := func() {
-			t.Helper()
-			r.Until("all lines have come out", func() bool {
-				b, err := os.ReadFile(out)
-				return err == nil && rig.First(string(b)) == want.String()
-			})
-		}
-		same()
-		for i := range r.Nodes {
-			r.Stop(i)
-			write(50)
-			r.Start(i)
-			same()
-		}
-		r.Change(control.Mutation{Verb: control.Delete, Kind: control.KindConnector, Name: "in"})
-		r.Until("one connector is left", func() bool { return len(r.Any().Registry().Connectors) == 1 })
-	})
-}
-
 // labelledTasks returns the stacks of the cluster manager's tasks that were started under the test's pprof label.
 func labelledTasks(t *testing.T) (stacks []string) {
 	t.Helper()

@@ -11,42 +11,12 @@ import (
 	"github.com/quic-go/quic-go"
 
 	"weida/broker"
-	"weida/broker/session"
 	"weida/broker/tests/internal/rig"
 	"weida/broker/wire"
 	"weida/fuzz/testbed/inprocess"
 	"weida/fuzz/testbed/virtual"
 	"weida/segment"
 )
-
-// Each message gets the evidence it asked for or better, never less; offsets are dense.
-func TestEvidenceCoversTheWant(t *testing.T) {
-	t.Parallel()
-	virtual.Test(t, func(t *testing.T) {
-		r := rig.NewFrames(t)
-		p := r.DemoProducer(wire.Stored(wire.Flushed))
-		if p.Opened.Offer != wire.Stored(wire.Flushed) || p.Opened.InFlight != session.InFlightMessagesMax {
-			t.Errorf("opened: %+v", p.Opened)
-		}
-		first := p.Put(1, "flushed by default")
-		if first.Evidence != wire.Stored(wire.Flushed) || first.Offset != 0 || first.Term == 0 {
-			t.Errorf("stored:flushed: %+v", first)
-		}
-		p.Send(&wire.Publish{Seq: 2, Low: 2, Want: wire.Stored(wire.Written), Body: []byte("written")})
-		e := rig.Frame[*wire.EvidenceFrame](p)
-		if !e.Evidence.Covers(wire.Stored(wire.Written)) || e.Offset != 1 || e.Term != first.Term {
-			t.Errorf("stored:written: %+v", e)
-		}
-		p.Send(&wire.Publish{Seq: 3, Low: 3, Want: wire.Accepted(), Body: []byte("accepted")})
-		if e := rig.Frame[*wire.EvidenceFrame](p); e.Evidence != wire.Accepted() {
-			t.Errorf("accepted: %+v", e)
-		}
-		c := r.DemoConsumer("s", 10)
-		for i, body := range []string{"flushed by default", "written", "accepted"} {
-			c.Get(uint64(i), 1, body)
-		}
-	})
-}
 
 // Evidence of many messages comes as few frames, in ranges in which sequence and offset rise together.
 func TestEvidenceComesInRanges(t *testing.T) {

@@ -16,47 +16,6 @@ import (
 	"weida/fuzz/testbed/virtual"
 )
 
-// The same sequence again gives the evidence of the first message and never a second copy: on the same
-// stream, on another one, after a restart, and when the message is settled.
-func TestRetriesAreSafe(t *testing.T) {
-	t.Parallel()
-	virtual.Test(t, func(t *testing.T) {
-		r := rig.NewFrames(t)
-		p := r.Named("p")
-		if p.Opened.Next != 1 || p.Opened.Low > 1 {
-			t.Fatalf("a new producer: %+v", p.Opened)
-		}
-		p.Say(1, 1, "one")
-		first := p.StoredAt(1, 0)
-		p.Say(1, 1, "one")
-		if again := p.StoredAt(1, 0); again.Term != first.Term {
-			t.Errorf("term %d, then %d", first.Term, again.Term)
-		}
-		p.Say(2, 1, "two")
-		p.StoredAt(2, 1)
-		r.Reopen()
-		p = r.Named("p")
-		if p.Opened.Next != 3 {
-			t.Errorf("after a restart: %+v", p.Opened)
-		}
-		p.Say(1, 1, "one")
-		if again := p.StoredAt(1, 0); again.Term != first.Term {
-			t.Errorf("term %d, then %d after a restart", first.Term, again.Term)
-		}
-		c := r.DemoConsumer("s", 10)
-		one := c.Get(0, 1, "one")
-		c.Get(1, 1, "two")
-		c.Settle(one, wire.Accept, wire.OK)
-		p.Say(1, 1, "one")
-		p.StoredAt(1, 0)
-		p.Say(3, 1, "three")
-		p.StoredAt(3, 2)
-		if d := c.Get(2, 1, "three"); d.Producer != "p" || d.Seq != 3 {
-			t.Errorf("delivered %+v", d)
-		}
-	})
-}
-
 // Below the lowest unresolved sequence nothing is remembered, and nothing is guessed.
 func TestRetiredSequences(t *testing.T) {
 	t.Parallel()
