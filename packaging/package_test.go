@@ -1,6 +1,9 @@
+//go:build full
+
 // Package packaging_test checks the packages and the deployment files by using them.
 //
-// As root, WEIDA_TIER=long go test ./packaging needs Debian's packages prometheus, systemd-container, iproute2 and
+// As root, WEIDA_TIER=long go test -tags full ./packaging needs Debian's packages prometheus, systemd-container,
+// iproute2 and
 // ca-certificates. It installs nothing outside its own namespaces. eval "$(.ci/install system containers)" adds podman,
 // runc, Compose, Testcontainers and Celery.
 //

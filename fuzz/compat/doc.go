@@ -32,5 +32,5 @@
 // This command writes the generated files that are missing, such as all those of a release that was just listed. It
 // reads only the release, so it cannot hide a break in today's code:
 //
-//	go test ./fuzz/compat -run TestGenerate -generate
+//	go test -tags full ./fuzz/compat -run TestGenerate -generate
 package compat

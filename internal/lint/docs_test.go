@@ -40,7 +40,7 @@ var (
 	heading     = regexp.MustCompile(`(?m)^#+ (.+)$`)
 	punctuation = regexp.MustCompile(`[^\w -]`)
 	pagePath    = regexp.MustCompile(`\bdocs/[\w/-]+\.md`)
-	goRun       = regexp.MustCompile(`go (?:run|test|build|vet) (?:-\S+ )*(\./[\w/.-]+)`)
+	goRun       = regexp.MustCompile(`go (?:run|test|build|vet) (?:-tags \S+ |-\S+ )*(\./[\w/.-]+)`)
 	ciRun       = regexp.MustCompile(`\.ci/run +(?:long +)?([a-z/]+)`)
 	ciStep      = regexp.MustCompile(`(?m)^step_([a-z]+)\(\)`)
 	testName    = regexp.MustCompile(`-run '?\^?(\w+)\$?'?`)

@@ -12,7 +12,7 @@ func TestNoTestRecompilesTheBroker(t *testing.T) {
 	if _, err := load(); err != nil { // Go's test cache then notices a change of any source
 		t.Fatal(err)
 	}
-	out, err := exec.Command("go", "list", "-test", "-deps", "./...").Output()
+	out, err := exec.Command("go", "list", "-tags", "full", "-test", "-deps", "./...").Output()
 	if err != nil {
 		t.Fatal(err)
 	}

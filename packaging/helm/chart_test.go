@@ -1,3 +1,5 @@
+//go:build full
+
 // Package helm_test runs the Helm chart and the static files on a real Kubernetes.
 package helm_test
 

@@ -1,3 +1,5 @@
+//go:build full
+
 package clienttest_test
 
 import (

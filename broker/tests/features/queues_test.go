@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -132,6 +133,18 @@ func TestLargeBodySurvivesARestart(t *testing.T) {
 		if got := a.Consume(a.Client(), "q", 1); got[0] != string(body) {
 			a.T.Errorf("the body has changed, and has %d bytes", len(got[0]))
 		}
+	})
+}
+
+func TestCompressedBodyReachesItsConsumer(t *testing.T) {
+	withNode(t, func(a app) {
+		a.MakeQueue("q", control.QueueSpec{Compression: control.CompressionS2})
+		body := strings.Repeat("much alike ", 1000)
+		a.Store(a.client, "q", message(body))
+		if codecs := rig.StoredCodecs(a.Cluster, 0, "q"); !slices.Equal(codecs, []wire.Codec{wire.S2}) {
+			a.T.Errorf("the codecs are %v", codecs)
+		}
+		a.expect("q", body)
 	})
 }
 

@@ -1,3 +1,5 @@
+//go:build full
+
 package sessiontest
 
 import (
@@ -86,8 +88,8 @@ func TestMutationsAreFound(t *testing.T) {
 	tier.Long(t)
 	for _, m := range mutations {
 		t.Run(m.name, func(t *testing.T) {
-			out, err := exec.CommandContext(t.Context(), "go", "test", "-vet=off", "-count=1", "-overlay", m.overlay(t),
-				"-timeout=30m", "-run=^TestManySessions$", ".", "-duration=20m").CombinedOutput()
+			out, err := exec.CommandContext(t.Context(), "go", "test", "-tags=full", "-vet=off", "-count=1",
+				"-overlay", m.overlay(t), "-timeout=30m", "-run=^TestManySessions$", ".", "-duration=20m").CombinedOutput()
 			finding := regexp.MustCompile(`seed \d+: .*(` + m.finding + `).*`).Find(out)
 			if err == nil || finding == nil {
 				t.Fatalf("no session has failed with %q: %v\n%s", m.finding, err, out)
