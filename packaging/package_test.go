@@ -3,9 +3,8 @@
 // Package packaging_test checks the packages and the deployment files by using them.
 //
 // As root, WEIDA_TIER=long go test -tags full ./packaging needs Debian's packages prometheus, systemd-container,
-// iproute2 and
-// ca-certificates. It installs nothing outside its own namespaces. eval "$(.ci/install system containers)" adds podman,
-// runc, Compose, Testcontainers and Celery.
+// iproute2 and ca-certificates. It installs nothing outside its own namespaces.
+// eval "$(.ci/install system containers)" adds podman, runc, Compose, Testcontainers and Celery.
 //
 //   - .deb, built with --host-deb, in the long tier. Tested: The commands of Installation on three containers with
 //     systemd; bench, verify, SIGHUP, connectors, upgrade, purge, restart, and recovery from one disk. Scripts replace

@@ -108,6 +108,17 @@ func (t *producerTable) admit(c *Command, now uint64, extended bool, e *Effect) 
 	return p
 }
 
+// KnowsSequence reports whether the producer with an id has used a sequence here. It has used none from next on.
+func (s *State) KnowsSequence(id string, seq uint64) (known bool, next uint64) {
+	_, p := s.producers.find(id)
+	if p == nil {
+		next = s.producers.tombstones.next(id)
+		return seq < next, next
+	}
+	_, known = p.find(seq)
+	return known || seq < p.low, p.next()
+}
+
 func (t *producerTable) register(c *Command, now uint64) Effect {
 	slot, p := t.find(c.Producer)
 	if p != nil && p.identity != c.Identity {

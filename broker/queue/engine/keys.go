@@ -20,9 +20,12 @@ func hashKey(identity [32]byte, key string) [16]byte {
 }
 
 // remembers reports whether the applied state has a key of the producer's client.
-func (p *Producer) remembers(key string) (found bool) {
-	hash := hashKey(p.identity, key)
-	p.q.Read(func(s *queue.State) { found = s.RemembersKey(hash) })
+func (p *Producer) remembers(key string) bool { return p.q.RemembersKey(p.identity, key) }
+
+// RemembersKey reports whether the applied state has an idempotency key of a client.
+func (q *Queue) RemembersKey(identity [32]byte, key string) (found bool) {
+	hash := hashKey(identity, key)
+	q.Read(func(s *queue.State) { found = s.RemembersKey(hash) })
 	return found
 }
 
