@@ -1,3 +1,5 @@
+//go:build full
+
 package main
 
 import (
@@ -15,7 +17,7 @@ import (
 	"weida/workload/verdict"
 )
 
-// TestKillTwice is the default tier's run of real processes.
+// TestKillTwice is the run of real processes that needs only Go.
 func TestKillTwice(t *testing.T) { killUnderLoad(t, 2, 300*time.Millisecond) }
 
 // TestKill kills a real node under a mixed load (nats-server 6888).

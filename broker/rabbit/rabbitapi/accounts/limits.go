@@ -118,7 +118,7 @@ func (s *Store) limitQueues(prefix string, queues uint64) error {
 	spec.Match = matchOf(prefix)
 	spec.Queues = queues
 	// The cluster's limit of exchanges stands for none. An export or a backup can have that of an earlier version.
-	unlimited := uint64(control.LimitsAt(s.reg.ClusterVersion).Exchanges)
+	unlimited := uint64(control.ExchangesMax)
 	earlier := uint64(control.LimitsAt(control.FirstClusterVersion).Exchanges)
 	if spec.Exchanges == 0 || spec.Exchanges == earlier { // 0 would be as high as Queues
 		spec.Exchanges = unlimited
