@@ -30,6 +30,9 @@ func (n *Node) rabbitMQOptions() rabbitapi.Options {
 // reconcilePolicies runs ReconcilePolicies whenever this node leads the control group. The node need not serve the
 // API through which the policies were written.
 func (n *Node) reconcilePolicies(ctx context.Context, keys *apiKeys) {
+	if !wait.For(ctx, n.cluster.Ready()) { // the registry may still have the policies of an earlier version
+		return
+	}
 	o := n.declareOptions(n.ports.handlers.API(keys))
 	o.Log = n.c.Log
 	declarer := declare.New(o)
