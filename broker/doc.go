@@ -21,7 +21,7 @@
 //   - cluster has membership, upgrades and this node's replicas.
 //   - admin has the HTTP routes, the metrics and the console.
 //   - rabbit has the AMQP listener, RabbitMQ's management API and the import of its definitions.
-//   - operations does what the admin API asks of a node, and calls other nodes.
+//   - nodecall makes calls between nodes.
 //
 // Package brokertest starts a node for an application's tests. The folder tests has weida's own tests of whole nodes.
 //

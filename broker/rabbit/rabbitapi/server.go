@@ -27,7 +27,7 @@ import (
 	"weida/broker/wire"
 )
 
-// Node is what the routes need of a node. Package operations implements it.
+// Node is what the routes need of a node. admin.Operations implements it.
 type Node interface {
 	Registry() status.Registry
 	RegistryOfName(name string) status.Registry

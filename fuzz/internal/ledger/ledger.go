@@ -1,5 +1,5 @@
 // Package ledger records what the AMQP clients of a rig have published and received, and judges the deliveries. AMQP
-// shows no offsets, attempts or evidence, which package history needs.
+// shows no offsets, attempts or evidence, which package checker needs.
 //
 // A ledger gives each message a number, which the message carries as its id or as its body. A publisher never sends a
 // number twice, so any duplicate is the cluster's. The ledger has the rules that need only the messages' answers and

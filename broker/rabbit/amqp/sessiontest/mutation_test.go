@@ -42,7 +42,7 @@ var mutations = []mutation{
 		finding: returnedUnseen,
 	},
 	{
-		name: "an operator's close drops the messages of gets", file: "operations/close.go",
+		name: "an operator's close drops the messages of gets", file: "admin/routes_levers_consumer.go",
 		old: "if !s.Has(u.Owner, u.From) {", new: "if !s.Has(u.Owner, u.From) || queue.IsPull(u.ID) {",
 		finding: "is dropped although",
 	},

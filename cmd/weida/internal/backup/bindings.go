@@ -125,9 +125,9 @@ func (p *restorePlanner) checkBindings(steps []*restoreStep) error {
 		}
 		total += len(s.bindings)
 	}
-	if limit := control.LimitsAt(p.version).Bindings; total > limit {
+	if total > control.BindingsMax {
 		return fmt.Errorf("the cluster would have %d bindings, and its limit is %d; remove some, or pass --skip-exchanges",
-			total, limit)
+			total, control.BindingsMax)
 	}
 	return nil
 }

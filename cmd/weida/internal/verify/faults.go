@@ -178,7 +178,7 @@ func (f *faultFinder) awaited(node string) bool {
 	})
 }
 
-// events returns the events for package history, by the number of the poll that they follow. A node that is missing may
+// events returns the events for package checker, by the number of the poll that they follow. A node that is missing may
 // have lost power.
 func (f *faultFinder) events() map[int][]checker.Event {
 	cuts := lists.Filter(f.faults, func(x Fault) bool { return x.Kind == PowerCut || x.Kind == PossibleCut })

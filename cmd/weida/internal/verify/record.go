@@ -19,7 +19,7 @@ import (
 	"weida/workload/checker"
 )
 
-// A record has one JSON object in each line: an event of package history, or a note.
+// A record has one JSON object in each line: an event of package checker, or a note.
 //
 // The lines are written in batches, and each batch is flushed before the next is written. A batch ends with a note that
 // has its length and its checksum. An empty line follows the flush at once. A bad batch at the very end is thus one

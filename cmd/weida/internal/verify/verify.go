@@ -6,7 +6,7 @@
 //     publish and each settle is in the record before it is sent. A watcher records what the nodes say about themselves
 //     (watcher.go).
 //  2. Audit. When all nodes are back, the messages of every queue are listed into the record (audit.go).
-//  3. Judge. The faults follow from the nodes' reports (faults.go). Package history checks the record against them
+//  3. Judge. The faults follow from the nodes' reports (faults.go). Package checker checks the record against them
 //     (judge.go).
 //
 // --check begins at step 2, or at step 3 if the record has its end (check.go).
