@@ -26,6 +26,7 @@ var intended = []struct{ subject, avoided string }{
 	{"readers of streams", "each message is confirmed before the next"},
 	{"counts of streams", "they are not compared, and no deletion has a condition"},
 	{"dead letters", "the dead-letter exchange always reaches a queue, and no message circles without a consumer"},
+	{"delayed exchanges", "no exchange is delayed"},
 	{"expiry", "a message's own expiration outlasts the sequence"},
 	{"maximum length", "no message returns to a full queue that has a consumer, and only weida must deliver a burst"},
 	{"transactions", "no queue is deleted while a transaction holds a publish"},
