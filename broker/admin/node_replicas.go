@@ -23,8 +23,7 @@ type replicaList struct {
 
 // replicaLists keeps what the next list can use again. It keeps no copy of the registry alive.
 type replicaLists struct {
-	mu    sync.Mutex
-	index dormant.Index
+	mu sync.Mutex
 	// guarded by mu
 	version uint64 // of the registry
 	cursor  dormant.Cursor

@@ -76,9 +76,9 @@ func (q *Queue) statedKeys() PolicyKeys {
 	return stated
 }
 
-// queue returns the spec of a declared queue under the policies of the set. spares lets a time to live from them spare
+// queue returns the spec of a declared queue under the policies of the set. A time to live from them spares
 // the messages that are present.
-func (set *policySet) queue(q *Queue, spares bool) QueueSpec {
+func (set *policySet) queue(q *Queue) QueueSpec {
 	if len(set.byPrefix[q.prefix()]) == 0 || !q.takesPolicies() {
 		return q.Spec
 	}
@@ -90,7 +90,7 @@ func (set *policySet) queue(q *Queue, spares bool) QueueSpec {
 	record.Policy = policies.policy.name()
 	record.OperatorPolicy = policies.operator.name()
 	own, now := &q.Spec.Delivery, &spec.Delivery
-	record.SparesPresent = spares && (now.TTL != own.TTL || now.TTLZero != own.TTLZero)
+	record.SparesPresent = now.TTL != own.TTL || now.TTLZero != own.TTLZero
 	spec.Policies = record.String()
 	return spec
 }

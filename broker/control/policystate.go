@@ -42,7 +42,7 @@ func (s *State) addPolicies(q *Queue) {
 	if !s.computesPolicies() || q.Metadata.DeletionTimestamp != 0 {
 		return
 	}
-	s.setEffective(q, s.policies.queue(q, true))
+	s.setEffective(q, s.policies.queue(q))
 }
 
 func (s *State) setEffective(q *Queue, spec QueueSpec) {
@@ -249,7 +249,7 @@ func (s *State) WithPolicies(m Mutation) Mutation {
 			q.Status.Defaults = s.declaredQueue(old).takenAfter(new(q.Spec.WithDefaults()))
 		}
 	}
-	m.Queue = new(s.policies.queue(&q, true))
+	m.Queue = new(s.policies.queue(&q))
 	return m
 }
 
@@ -297,7 +297,7 @@ func (s *State) PolicyEffects(m *Mutation) (queues []QueueEffect, exchanges []Ex
 		if q.Metadata.DeletionTimestamp != 0 || !concerns(q.prefix(), name) {
 			continue
 		}
-		if after := set.queue(s.declaredQueue(q), true); !sameQueueSpec(&after, &q.Spec) {
+		if after := set.queue(s.declaredQueue(q)); !sameQueueSpec(&after, &q.Spec) {
 			queues = append(queues, QueueEffect{q.clone(), after})
 		}
 	}

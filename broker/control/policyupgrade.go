@@ -113,7 +113,7 @@ func (c *conversion) addPolicies(q *Queue) {
 	}
 	key := shapeOf(q)
 	key.policies = c.policies.match(q.Spec.declaredType(), key.prefix, q.Metadata.Name)
-	c.setEffective(q, cached(&c.effective, key, func() QueueSpec { return c.policies.queue(q, true) }))
+	c.setEffective(q, cached(&c.effective, key, func() QueueSpec { return c.policies.queue(q) }))
 }
 
 // convertPolicies follows the rise to feature.ComputedPolicies. It returns the uids of the queues that it changes.
