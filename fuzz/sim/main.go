@@ -28,12 +28,12 @@ func command(args []string, out io.Writer) error {
 	broken := f.String("mutations", "", "apply each of these mutations in turn (a,b,…), or all")
 	verbose := f.Bool("verbose", false, "print the transcript of each run")
 	jobs := f.Int("jobs", 1, "how many processes share the seeds; ignored with --verbose and --mutations")
-	runs := f.String("runs", "all", "the runs of each seed: plain, work (queues with a policy), written (replicated "+
-		"queues that acknowledge before they flush), maintenance (planned events), keys (idempotency keys), "+
-		"exchanges (routed messages), cycles (retry loops), fanout (dead letters for several queues), "+
-		"due (a delayed exchange), rollback (disks that are put back), redo (nodes with a redo file), "+
-		"handover (an ownerless queue on a hashing exchange), closing (replicas of unused queues close), "+
-		"growth (joins, repairs and drains on disks of different sizes), both (plain and work) or all")
+	var kinds string
+	for _, k := range runKinds {
+		kinds += k.name + ", "
+	}
+	kinds += "both (plain and work) or all"
+	runs := f.String("runs", "all", "the runs of each seed, which go doc ./fuzz/sim describes: "+kinds)
 	written := f.Bool("written", false, "the same as --runs written")
 	if err := f.Parse(args); err != nil {
 		return err
@@ -44,8 +44,7 @@ func command(args []string, out io.Writer) error {
 		*runs = "written"
 	}
 	if len(kindsOf(*runs)) == 0 {
-		return fmt.Errorf("--runs is %q, and must be plain, work, written, maintenance, keys, exchanges, cycles, fanout, "+
-			"due, rollback, growth, redo, closing, both or all", *runs)
+		return fmt.Errorf("--runs is %q, and must be %s", *runs, kinds)
 	}
 	named := false
 	f.Visit(func(x *flag.Flag) { named = named || x.Name == "seeds" })
