@@ -159,7 +159,7 @@ const (
 	PlacementKeys = 13
 	// CountedQueues lets a node tell how many queues each point of its charts covers.
 	CountedQueues = 13
-	// RoutedDelays lets a delayed message of AMQP record that it had a route at its publish.
+	// RoutedDelays lets a delayed message of AMQP record that it had no route to a lasting queue at its publish.
 	RoutedDelays = 13
 )
 

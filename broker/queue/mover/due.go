@@ -1,6 +1,7 @@
 package mover
 
 import (
+	"slices"
 	"time"
 
 	"weida/broker/control"
@@ -17,7 +18,7 @@ import (
 // A message takes three steps:
 //
 //  1. The publish stops at the delayed exchange. Its queue gets a scheduled copy, with x-delay negated. The header
-//     weida-held keeps the message's own time to live and due time, and whether it had a route to a lasting queue.
+//     weida-held keeps the message's own time to live and due time, and its queues if none of them is lasting.
 //  2. The message dies when it is due. It is never ready, and the order of deaths is that of the due times.
 //  3. The mover routes it by the bindings of that moment, and adds no header of a dead letter.
 //
@@ -76,16 +77,23 @@ func (r *deadLetterRouter) readableDue(h wire.Headers, past *messagePast) routin
 	return routing.Message{Header: table.Lookup, HeaderType: table.Type, HeaderBytes: table.Bytes()}
 }
 
-// dropsDue reports whether a due message ends if it has no route. That of an AMQP publisher does if it had no route to
-// a lasting queue at its publish. A dead letter does if it would in the queue in which it has died.
-func (m *Mover) dropsDue(msg *queue.Message) bool {
+// dropsDue reports whether a due message ends if it has no route. That of an AMQP publisher does if it had a route only
+// to temporary queues at its publish, and those have ended. A dead letter does if it would in the queue in which it has
+// died.
+func (m *Mover) dropsDue(msg *queue.Message) (drops bool) {
 	past, _ := m.pastOf(msg) // an unreadable message stays
-	if past.neverRouted || past.droppedBy == "" {
-		return past.neverRouted
+	if !past.mayEnd() {
+		return false
 	}
-	var origin control.Queue
-	m.port.Registry(func(s *control.State) { origin, _ = s.Queue(past.droppedBy) })
-	return !keepsAll(origin.Spec)
+	m.port.Registry(func(s *control.State) {
+		if past.temporary {
+			drops = !slices.ContainsFunc(past.endsWith, func(uid uint64) bool { return s.QueueVersion(uid) != 0 })
+		} else {
+			origin, _ := s.Queue(past.droppedBy)
+			drops = !keepsAll(origin.Spec)
+		}
+	})
+	return drops
 }
 
 // hasNoRoute reports whether a due message that reaches no queue is left to dropsDue. One that a stopped route matches

@@ -22,9 +22,11 @@ type messagePast struct {
 	asksForDelay bool
 	// trusted says that it is a due message whose origin a mover or an admin has written.
 	trusted bool
-	// neverRouted says that it is a due message which an AMQP client has published without a route to a lasting queue.
+	// temporary says that it is a due message which an AMQP client has published without a route to a lasting queue.
 	// The producer id shows the protocol, because dead letters and other publishers pass headers on.
-	neverRouted bool
+	temporary bool
+	// endsWith has the uids of the temporary queues to which such a message had a route.
+	endsWith []uint64
 	// droppedBy is the queue whose maximum length has made a due message a dead letter, or "".
 	droppedBy string
 	// expiredIn has the queues in which it has expired or was dropped since a consumer last failed on it, the most
@@ -37,7 +39,7 @@ type messagePast struct {
 }
 
 // mayEnd reports whether it is a due message that can be dropped for lack of a route.
-func (p *messagePast) mayEnd() bool { return p.neverRouted || p.droppedBy != "" }
+func (p *messagePast) mayEnd() bool { return p.temporary || p.droppedBy != "" }
 
 // messagePasts has the pasts of the dead messages that a Mover has examined.
 type messagePasts struct{ byOffset map[uint64]messagePast }
@@ -72,7 +74,9 @@ func (m *Mover) pastOf(msg *queue.Message) (messagePast, *moveFailure) {
 	}
 	if m.routesDue() {
 		stored, _ := m.source.messageAt(msg.Offset)
-		past.neverRouted = copies.IsSenderID(stored.Producer) && !schedule.WasRouted(headers)
+		if copies.IsSenderID(stored.Producer) {
+			past.endsWith, past.temporary = schedule.Temporary(headers)
+		}
 		past.trusted = stored.TrustedOrigin && headers.Get(wire.HeaderOriginQueue) != ""
 		if died := deaths.Of(headers); past.trusted && len(died) > 0 && died[0].Reason == wire.ReasonMaxLength {
 			past.droppedBy = strings.Clone(died[0].Queue)

@@ -24,7 +24,7 @@ const delayQueuePoll = 2 * time.Millisecond
 type delay struct {
 	headers wire.Headers
 	length  time.Duration
-	routed  []uint64 // the uids of the delay queues whose copies get schedule.MarkRouted
+	marked  map[uint64]wire.Headers // by the uid of a delay queue, for a copy with schedule.MarkTemporary
 }
 
 // asksDelay reports whether a delayed exchange holds the message. readDelay refuses one with an invalid delay.
@@ -100,14 +100,27 @@ func (m *Message) readDelay() *wire.Error {
 	m.delay = delay{headers: properties.Delayed(m.message.Headers, length), length: max(length, m.message.Delay)}
 	m.delay.headers = m.delay.headers.With(schedule.HeaderHeld, schedule.Held(m.message.Headers, m.message.TTL))
 	for _, q := range m.queues {
-		if q.marksRoutes && m.numbered { // other publishers' messages are kept without a mark
+		if q.marksRoutes && m.numbered { // other publishers' messages are always kept
 			due, _ := m.behindDelay(&m.router.finder, q)
-			if slices.ContainsFunc(due.queues, func(to *destination) bool { return to.lasting }) {
-				m.delay.routed = append(m.delay.routed, q.uid)
-			}
+			m.delay.markTemporary(q, due.queues)
 		}
 	}
 	return nil
+}
+
+// markTemporary lets the copy in a delay queue end with the queues that it reaches now, if those are all temporary.
+func (d *delay) markTemporary(holder *destination, reached []*destination) {
+	if len(reached) > schedule.TemporaryMax || slices.ContainsFunc(reached, func(q *destination) bool { return q.lasting }) {
+		return
+	}
+	var uids []uint64
+	for _, q := range reached {
+		uids = append(uids, q.uid)
+	}
+	if d.marked == nil {
+		d.marked = make(map[uint64]wire.Headers)
+	}
+	d.marked[holder.uid] = schedule.MarkTemporary(d.headers, uids)
 }
 
 // apply changes the copy for a queue.
@@ -119,7 +132,7 @@ func (d *delay) apply(to *destination, m *client.Message) {
 	if to.holds {
 		m.TTL = 0
 	}
-	if slices.Contains(d.routed, to.uid) {
-		m.Headers = schedule.MarkRouted(m.Headers)
+	if marked := d.marked[to.uid]; marked != nil {
+		m.Headers = marked
 	}
 }

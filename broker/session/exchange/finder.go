@@ -145,7 +145,7 @@ type destination struct {
 	restoring   bool   // it takes no copies until a restore has loaded it
 	lasting     bool   // it is not exclusive or auto-delete, and does not expire
 	holds       bool   // it is the queue of a delayed exchange
-	marksRoutes bool   // it holds, and all nodes can read schedule.MarkRouted
+	marksRoutes bool   // it holds, and all nodes can read schedule.MarkTemporary
 	hashed      bool   // the messages that have this destination have passed a hash
 	ownerless   bool   // it gets its copies, and does not count as a route
 	exclusiveTo string // the fingerprint of the node of an exclusive queue; otherwise ""

@@ -19,6 +19,7 @@ import (
 	"weida/broker/queue/mover"
 	"weida/broker/wire"
 	"weida/broker/wire/routing"
+	"weida/broker/wire/schedule"
 	"weida/fuzz/testbed/inprocess"
 	"weida/fuzz/testbed/virtual"
 )
@@ -276,8 +277,9 @@ func TestQueueOfAnEndedExchangeExpires(t *testing.T) {
 		h.delayedAs("later", "fanout", true, nil)
 		h.Check(h.ch.QueueBind("q", "", "later", false, nil))
 		h.publisher(h.conn).store("later", "", delayedBy(0, 120_000))
-		h.Check(h.ch.QueueUnbind("q", "", "later", nil))
-		for _, want := range []int{2, 1} {
+		_, err := h.ch.QueueDelete("q", false, false, false)
+		h.Check(err)
+		for _, want := range []int{1, 0} {
 			time.Sleep(time.Minute + mover.ExchangeWait)
 			if queues := h.Any().Registry().Queues; len(queues) != want {
 				t.Fatalf("the queues are %+v", queues)
@@ -406,7 +408,7 @@ func TestDueMessageWithoutARouteEndsByItsOrigin(t *testing.T) {
 		}{
 			"published": {func(h hostRig) { h.publisher(h.conn).storeDelayed("later", "key", 0, 1) }, 0},
 			"unbound":   {losesRouteTo(control.QueueSpec{}), 1},
-			"temporary": {losesRouteTo(control.QueueSpec{Lifetime: control.Lifetime{AutoDelete: true}}), 0},
+			"temporary": {losesRouteTo(control.QueueSpec{Lifetime: control.Lifetime{AutoDelete: true}}), 1},
 			"expired":   {diesBy(control.DeliveryPolicy{TTL: control.Duration(time.Second)}), 1},
 			"dropped":   {diesBy(control.DeliveryPolicy{MaxLengthZero: true}), 0},
 			"kept":      {diesBy(control.DeliveryPolicy{MaxLengthZero: true, KeepUnroutable: true}), 1},
@@ -460,6 +462,71 @@ func TestDueMessagesOutlastAnUnbind(t *testing.T) {
 		h.Check(h.ch.QueueBind("q", "q", "later", false, nil))
 		if d := h.expect(h.subscribe(h.ch, "q"), false, upTo(kept)...); len(d.Headers) != 1 {
 			t.Errorf("the last message has %v", d.Headers)
+		}
+	})
+}
+
+func TestDueMessagesWaitWhileTheirTemporaryQueueExists(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r := start(t, 1)
+		for name, c := range map[string]struct {
+			autoDelete, exclusive bool
+			arguments             amqp091.Table
+		}{
+			"expiring":    {arguments: amqp091.Table{"x-expires": 3_600_000}},
+			"auto-delete": {autoDelete: true},
+			"exclusive":   {exclusive: true},
+		} {
+			h := newHost(r)
+			h.delayed("later")
+			p := h.publisher(h.conn)
+			for _, queue := range []string{"stays", "ends"} {
+				_, err := h.ch.QueueDeclare(queue, true, c.autoDelete, c.exclusive, false, c.arguments)
+				h.Check(err)
+				h.Check(h.ch.QueueBind(queue, queue, "later", false, nil))
+				p.store("later", queue, delayedBy(0, 10_000))
+				h.Check(h.ch.QueueUnbind(queue, queue, "later", nil))
+			}
+			holdsAfterAMinute := func(want uint64) {
+				time.Sleep(time.Minute)
+				if live := h.delaysOf("later"); live.Present() != want {
+					t.Fatalf("%s: the exchange holds %d messages, and not %d", name, live.Present(), want)
+				}
+			}
+			holdsAfterAMinute(2)
+			_, err := h.ch.QueueDelete("ends", false, false, false)
+			h.Check(err)
+			holdsAfterAMinute(1)
+			h.Check(h.ch.QueueBind("stays", "stays", "later", false, nil))
+			if d := h.expect(h.subscribe(h.ch, "stays"), false, 0); len(d.Headers) != 1 {
+				t.Errorf("%s: the message has %v", name, d.Headers)
+			}
+		}
+	})
+}
+
+// Its headers have no room for the uids of so many queues.
+func TestDueMessageForManyTemporaryQueuesWaits(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		r := start(t, 1)
+		for queues, waits := range map[int]uint64{schedule.TemporaryMax: 0, schedule.TemporaryMax + 1: 1} {
+			h := newHost(r)
+			h.delayedAs("later", "fanout", false, nil)
+			for n := range queues {
+				h.declare(fmt.Sprint(n), true, amqp091.Table{"x-expires": 3_600_000})
+				h.Check(h.ch.QueueBind(fmt.Sprint(n), "", "later", false, nil))
+			}
+			h.publisher(h.conn).store("later", "", delayedBy(0, 600_000))
+			for n := range queues {
+				_, err := h.ch.QueueDelete(fmt.Sprint(n), false, false, false)
+				h.Check(err)
+			}
+			time.Sleep(11 * time.Minute)
+			if live := h.delaysOf("later"); live.In != 1 || live.Present() != waits {
+				t.Errorf("%d queues: the exchange has got %d messages, and holds %d", queues, live.In, live.Present())
+			}
 		}
 	})
 }
