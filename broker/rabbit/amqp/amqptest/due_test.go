@@ -518,12 +518,12 @@ func TestDueMessageForManyTemporaryQueuesWaits(t *testing.T) {
 				h.declare(fmt.Sprint(n), true, amqp091.Table{"x-expires": 3_600_000})
 				h.Check(h.ch.QueueBind(fmt.Sprint(n), "", "later", false, nil))
 			}
-			h.publisher(h.conn).store("later", "", delayedBy(0, 600_000))
+			h.publisher(h.conn).store("later", "", delayedBy(0, 60_000))
 			for n := range queues {
 				_, err := h.ch.QueueDelete(fmt.Sprint(n), false, false, false)
 				h.Check(err)
 			}
-			time.Sleep(11 * time.Minute)
+			time.Sleep(2 * time.Minute)
 			if live := h.delaysOf("later"); live.In != 1 || live.Present() != waits {
 				t.Errorf("%d queues: the exchange has got %d messages, and holds %d", queues, live.In, live.Present())
 			}
