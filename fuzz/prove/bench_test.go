@@ -162,7 +162,9 @@ func imposeLimits(t *testing.T, busy bool) {
 			for _, p := range run.points() {
 				isRight := p.Limit.Kind == c.kind && (c.node == "" || p.Limit.Node == c.node)
 				blamesHost := p.Limit.Kind == "unknown" && strings.Contains(p.Limit.Text, "busy host")
-				if !isRight && !(busy && blamesHost) {
+				// The small batches of a slow link can fill the cores, and full cores give long round trips without one.
+				namesBoth := c.kind == "network" && strings.HasPrefix(p.Limit.Text, "unknown: a slow network")
+				if !isRight && !namesBoth && !(busy && blamesHost) {
 					t.Errorf("%d queues, %d B: the limit is %+v, want %s %s", p.Queues, p.Bytes, p.Limit, c.kind, c.node)
 				}
 			}

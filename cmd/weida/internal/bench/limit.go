@@ -75,7 +75,7 @@ const (
 	diskBusy = 0.7
 	// latencyShare is the share of a message's latency from which flushes or round trips count.
 	latencyShare = 0.25
-	// longTrip is a round trip that busy cores do not explain.
+	// longTrip is a round trip that only a slow link or fully used cores explain.
 	longTrip = 0.010
 	// fewInFlight is the number of messages in flight below which they hardly share flushes and packets.
 	fewInFlight = 16
@@ -234,9 +234,15 @@ func (u use) trips() (longest, share float64) {
 }
 
 // longTrips precedes the rule for busy cores. A slow link makes batches small, and small batches keep the cores busy.
+// Waits for a core also lengthen round trips, so the two together prove neither.
 func (u use) longTrips() Limit {
-	if longest, share := u.trips(); longest < longTrip || share < latencyShare {
+	longest, share := u.trips()
+	if longest < longTrip || share < latencyShare {
 		return Limit{}
+	}
+	if cpu := u.sharedCores(); cpu.Kind != "" {
+		return limitIf(true, Unknown, cpu.Node, "unknown: a slow network, with round trips of %s, or %s",
+			milliseconds(longest), cpu.Text)
 	}
 	return u.network()
 }

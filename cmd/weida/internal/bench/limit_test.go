@@ -74,6 +74,11 @@ func TestLimit(t *testing.T) {
 				u.nodes[i].flush = 0.001
 			}
 		}, Unknown},
+		"round trips of 11.0 ms at n1": {func(u *use) { u.nodes[0].peerTrip = 0.011 }, Network},
+		"a slow network, with round trips of 11.0 ms, or the CPU of n1": {func(u *use) {
+			u.nodes[0].peerTrip = 0.011
+			u.nodes[0].use(0.92)
+		}, Unknown},
 		"the disk of n3": {func(u *use) {
 			u.nodes[2].flushing = 0.99
 			u.nodes[2].flush = 0.001
