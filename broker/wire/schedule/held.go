@@ -43,7 +43,8 @@ func Temporary(h wire.Headers) (uids []uint64, marked bool) {
 
 // cutMark splits the value of HeaderHeld into the uids of its mark, and what Held has returned.
 func cutMark(h wire.Headers) (uids, held string, marked bool) {
-	if held, marked = strings.CutPrefix(h.Get(HeaderHeld), markBegin); marked {
+	held, marked = strings.CutPrefix(h.Get(HeaderHeld), markBegin)
+	if marked {
 		uids, held, _ = strings.Cut(held, markEnd)
 	}
 	return uids, held, marked
