@@ -90,6 +90,8 @@ type Batch struct {
 	// differ in it never share an entry. Set it only if every node that has or may get a replica reads written entries.
 	// An owner flushes as usual, but reports a possible loss after a power cut to Machine.Lost.
 	Written bool
+	// Urgent admits the batch even if the inbox is full. The proposer bounds the number of such batches.
+	Urgent bool
 	// Free is called once, on the shard, when the group no longer reads the batch's buffers; may be nil.
 	Free func()
 }

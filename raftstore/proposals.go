@@ -157,7 +157,8 @@ func (in *inbox) put(p proposal, maxMessages int, maxBytes int64) error {
 		return in.closed
 	}
 	n := len(p.batch.Items)
-	if in.messages > 0 && in.messages+n > maxMessages || in.bytes > 0 && in.bytes+int64(p.size) > maxBytes {
+	full := in.messages > 0 && in.messages+n > maxMessages || in.bytes > 0 && in.bytes+int64(p.size) > maxBytes
+	if full && !p.batch.Urgent {
 		return ErrFull
 	}
 	in.proposals++

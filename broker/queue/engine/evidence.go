@@ -124,6 +124,12 @@ func (w *replicaWait) advance(reached func(*proposal) wire.Evidence) {
 	w.removeLocked(func(p *proposal) bool { return p.advance(reached(p)) })
 }
 
+func (w *replicaWait) empty() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return len(w.proposals) == 0
+}
+
 // clear removes all proposals and returns them.
 func (w *replicaWait) clear() []*proposal {
 	w.mu.Lock()

@@ -169,7 +169,9 @@ func (m *Machine) Role(r raftstore.Role, term raftstore.Term, leader raftstore.L
 	q := m.q
 	serves := r == raftstore.Owner || r == raftstore.LeaderRole
 	q.replicated.Store(r != raftstore.Owner)
-	m.missed.connected = m.missed.connected && leader.Node != 0
+	if !m.beside && leader.Node == 0 {
+		m.missed.connected = false
+	}
 	before := q.Leadership()
 	local := before.Local
 	if local != nil && (!serves || local.term != term) {

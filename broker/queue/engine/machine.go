@@ -28,7 +28,8 @@ type Machine struct {
 	waiting     replicaWait     // are committed and want more replicas
 	settles     []pendingSettle // in index order
 	pacer       assignPacer
-	missed      missedEntries
+	missed      *missedEntries // all machines of a log share it
+	beside      bool           // another machine keeps missed up to date
 	history     historyKeeper
 	watched     timeWatch
 	unusedUntil uint64         // as Options.Unused was last told; 0 for never
@@ -58,7 +59,26 @@ var _ raftstore.Machine = (*Machine)(nil)
 
 // NewMachine returns the state machine with which the group of q is opened.
 func NewMachine(q *Queue) *Machine {
-	return &Machine{q: q, waiting: replicaWait{clock: q.o.Clock, expired: q.proposer.signalProgress}}
+	return &Machine{
+		q: q, missed: new(missedEntries), waiting: replicaWait{clock: q.o.Clock, expired: q.proposer.signalProgress},
+	}
+}
+
+// NewMachineBeside returns the state machine of a queue whose items are in the log of another machine. That one gets
+// every call of the group, and never runs at the same time.
+func NewMachineBeside(q *Queue, other *Machine) *Machine {
+	m := NewMachine(q)
+	m.missed = other.missed
+	m.beside = true
+	return m
+}
+
+// Queue returns the machine's queue.
+func (m *Machine) Queue() *Queue { return m.q }
+
+// AwaitsMarks reports whether a later call of Moved could have an effect, without a further entry of this queue.
+func (m *Machine) AwaitsMarks() bool {
+	return len(m.appended) > 0 || len(m.settles) > 0 || m.loss != nil || m.pacer.pending.Load() || !m.waiting.empty()
 }
 
 // Attach implements raftstore.Machine.

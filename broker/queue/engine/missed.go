@@ -37,7 +37,7 @@ func (e *missedEntries) open(marks *raftstore.Marks) {
 
 // LeaderCommitted implements raftstore.Machine.
 func (m *Machine) LeaderCommitted(commit raftstore.Index) {
-	e := &m.missed
+	e := m.missed
 	if e.connected {
 		return
 	}

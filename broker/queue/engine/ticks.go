@@ -15,8 +15,11 @@ const (
 	// tickCommandMax is the longest encoding of a Tick without extension fields. One with them is less than twice as
 	// long.
 	tickCommandMax = 1 + 2*binary.MaxVarintLen64
-	// BatchBytesMax limits the size of a Batch, as raftstore.Batch.Size counts it. It leaves space for a Tick.
-	BatchBytesMax = raftstore.MaxBatchBytes - 2*tickCommandMax
+	// GroupItemBytes is the size of an item that a queue's group may add to each proposal.
+	GroupItemBytes = 24
+	// BatchBytesMax limits the size of a Batch, as raftstore.Batch.Size counts it. It leaves space for a Tick, and for
+	// that item.
+	BatchBytesMax = raftstore.MaxBatchBytes - 2*tickCommandMax - GroupItemBytes
 )
 
 // tickNeed says whether a proposal gets a Tick as its first item.
