@@ -7,7 +7,8 @@
 //
 // What happens to a message inside a queue belongs in this folder, whatever the protocol. The subfolders are engine
 // (runs the state machine on a node, with evidence and time), mover (dead letters, redrives and other moves between
-// queues), quota (the bytes of quotas), search and traffic (counts that are not replicated).
+// queues), pool (many queues in one group), quota (the bytes of quotas), search and traffic (counts that are not
+// replicated).
 //
 // # Guarantees
 //

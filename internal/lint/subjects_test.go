@@ -75,6 +75,7 @@ var refusedImports = map[string]string{
 	"broker/queue":         "time io/fs sync context weida/wal weida/raftstore weida/broker/client" + system,
 	"broker/queue/engine":  "os net syscall math/rand weida/broker/wire/amqp",
 	"broker/queue/mover":   "os net syscall math/rand",
+	"broker/queue/pool":    "time" + system,
 	"broker/queue/quota":   system,
 	"broker/queue/search":  system,
 	"broker/queue/traffic": "os net syscall log",

@@ -1,0 +1,285 @@
+// Package pool runs many queues in one group of package raftstore. To raftstore, a [Pool] is one Machine. To the
+// engine of each queue, it is a Group of its own.
+//
+// A queue joins and leaves by an entry of the group's log, and is then a member. A member is open while this node
+// needs its engine. Otherwise it is closed, and is only its encoded state. docs/internals/design.md has the invariants.
+//
+// Begin with [Pool.Apply], which passes the items of an entry to their queues. membership.go has the joins and leaves,
+// member.go opens and closes members, and proposals.go has the way of a proposal. The package starts no goroutine.
+package pool
+
+import (
+	"maps"
+	"slices"
+	"sync"
+
+	"weida/broker/queue/engine"
+	"weida/raftstore"
+)
+
+// Machine is an engine.Machine, or a wrapper of one.
+type Machine interface {
+	raftstore.Machine
+	Queue() *engine.Queue
+	AwaitsMarks() bool
+}
+
+// Options connect a pool with its node. All are required. The functions must not block, and must not call the Pool.
+type Options struct {
+	// Own is the machine of the pool's own record. It gets every call that the pool gets, with its own items. Stopping
+	// its queue stops the pool.
+	Own Machine
+	// Open returns the machine of a new engine for a member. It is from engine.NewMachineBeside, with that of Own.
+	Open func(uid uint64, name string) Machine
+	// Closed says that the engine of a member has stopped.
+	Closed func(uid uint64)
+	// Changed says that a queue may have joined or left, or waits for Serve.
+	Changed func(uid uint64)
+}
+
+// Pool is this node's replica of a pool. Any goroutine may call the methods that are not of raftstore.Machine.
+type Pool struct {
+	o         Options
+	group     raftstore.Group
+	proposals proposalTable
+	closing   sync.Mutex // held during CloseIdle, before mu
+
+	// mu is held during every call of a machine, so a member can be opened on any goroutine.
+	mu sync.Mutex
+	// guarded by mu
+	own       *instance
+	members   []*member            // in order of uid
+	leftAt    uint64               // the highest registry version of a leave
+	open      map[uint64]*instance // by uid; without own
+	awaiting  []*instance          // get the next marks
+	changing  map[uint64]bool      // the uids whose join or leave this node has proposed
+	unflushed []change             // of those, the applied ones that an owner has yet to flush
+	role      *role                // nil until the first
+	marks     *raftstore.Marks     // nil until the first
+	halted    error
+	stopped   bool
+
+	collected []*instance // have items in the entry that is being applied
+}
+
+// role is the argument of a call of Role.
+type role struct {
+	role   raftstore.Role
+	term   raftstore.Term
+	leader raftstore.Leader
+}
+
+var _ raftstore.Machine = (*Pool)(nil)
+
+// New returns an empty pool. The caller opens the group with it.
+func New(o Options) *Pool {
+	own := &instance{uid: ownUID, machine: o.Own}
+	own.served.Store(true) // it gets the role of the group
+	return &Pool{
+		o: o, own: own, open: make(map[uint64]*instance), changing: make(map[uint64]bool),
+		proposals: proposalTable{byTag: make(map[uint64]proposal)},
+	}
+}
+
+// Attach implements raftstore.Machine.
+func (p *Pool) Attach(g raftstore.Group) {
+	p.group = g
+	p.o.Own.Attach(&memberGroup{g, p, p.own})
+}
+
+// Apply implements raftstore.Machine. A queue gets all its items of the entry in one call. A leave takes effect after
+// those.
+func (p *Pool) Apply(t raftstore.Term, i raftstore.Index, items []raftstore.Item) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	var leaving []uint64
+	for len(items) > 0 {
+		c, err := decode(items[0].Command)
+		if err != nil { // skipping it would let the replicas diverge
+			panic("bug: pool: " + err.Error())
+		}
+		switch c.kind {
+		case kindHead:
+			p.collectLocked(c.uid, items[1:1+c.items])
+		case kindJoin:
+			p.joinLocked(&c, raftstore.Mark{Term: t, Index: i})
+			p.changedLocked(change{c.uid, i})
+		case kindLeave:
+			p.leftAt = max(p.leftAt, c.version)
+			leaving = append(leaving, c.uid)
+		}
+		items = items[1+c.items:]
+	}
+	p.own.apply(t, i)
+	for _, in := range p.collected {
+		in.apply(t, i)
+		p.awaitLocked(in)
+	}
+	clear(p.collected)
+	p.collected = p.collected[:0]
+	for _, uid := range leaving {
+		p.leaveLocked(uid)
+		p.changedLocked(change{uid, i})
+	}
+}
+
+// collectLocked keeps the items of a proposal for their queue. It releases the bodies of a queue that is no member.
+func (p *Pool) collectLocked(uid uint64, items []raftstore.Item) {
+	in := p.own
+	if uid != ownUID {
+		in = p.useLocked(uid)
+	}
+	if in == nil {
+		for k := range items {
+			if items[k].HasBody {
+				p.group.Release(items[k].Body.Ref)
+			}
+		}
+		return
+	}
+	if in != p.own && !in.collected {
+		in.collected = true
+		p.collected = append(p.collected, in)
+	}
+	in.items = append(in.items, items...)
+}
+
+// awaitLocked gives a member the next marks.
+func (p *Pool) awaitLocked(in *instance) {
+	if !in.awaits && in != p.own {
+		in.awaits = true
+		p.awaiting = append(p.awaiting, in)
+	}
+}
+
+// Moved implements raftstore.Machine.
+func (p *Pool) Moved(marks raftstore.Marks) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.marks = &marks
+	p.o.Own.Moved(marks)
+	p.flushedLocked(marks.Flushed)
+	p.awaiting = slices.DeleteFunc(p.awaiting, func(in *instance) bool {
+		if in.stopped.Load() {
+			return true
+		}
+		in.machine.Moved(marks)
+		in.awaits = in.machine.AwaitsMarks()
+		return !in.awaits
+	})
+}
+
+// Role implements raftstore.Machine. A member leads only from Serve to the end of that term.
+func (p *Pool) Role(r raftstore.Role, term raftstore.Term, leader raftstore.Leader) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	continues := p.leadsLocked() && p.role.role == r && p.role.term == term
+	p.role = &role{r, term, leader}
+	if !continues {
+		clear(p.changing)
+	}
+	p.o.Own.Role(r, term, leader)
+	for _, in := range p.openLocked() {
+		in.served.Store(in.served.Load() && continues)
+		p.tellRoleLocked(in)
+	}
+}
+
+// tellRoleLocked gives a member the pool's role. One that is not served follows, or has no role in a group of one.
+func (p *Pool) tellRoleLocked(in *instance) {
+	switch r := p.role; {
+	case r == nil:
+	case in.served.Load() || (r.role != raftstore.LeaderRole && r.role != raftstore.Owner):
+		in.machine.Role(r.role, r.term, r.leader)
+	case r.role == raftstore.LeaderRole:
+		in.machine.Role(raftstore.Follower, r.term, r.leader)
+		p.o.Changed(in.uid)
+	default:
+		p.o.Changed(in.uid)
+	}
+}
+
+// Leads reports whether this replica is the pool's leader or its owner.
+func (p *Pool) Leads() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.leadsLocked()
+}
+
+func (p *Pool) leadsLocked() bool {
+	return p.role != nil && !p.stopped &&
+		(p.role.role == raftstore.Owner || (p.role.role == raftstore.LeaderRole && p.halted == nil))
+}
+
+// openLocked returns the open members in order of uid.
+func (p *Pool) openLocked() []*instance {
+	list := make([]*instance, 0, len(p.open))
+	for _, uid := range slices.Sorted(maps.Keys(p.open)) {
+		list = append(list, p.open[uid])
+	}
+	return list
+}
+
+// Lost implements raftstore.Machine. Each member records the event.
+func (p *Pool) Lost(after raftstore.Mark, term raftstore.Term) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.o.Own.Lost(after, term)
+	for _, m := range p.members {
+		in := p.useLocked(m.uid)
+		in.machine.Lost(after, term)
+		p.awaitLocked(in)
+	}
+}
+
+// DiscardAbsent implements raftstore.Machine.
+func (p *Pool) DiscardAbsent(log *raftstore.LogReader) (n uint64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, m := range p.members {
+		n += p.useLocked(m.uid).machine.DiscardAbsent(log)
+	}
+	return n
+}
+
+// Halted implements raftstore.Machine.
+func (p *Pool) Halted(err error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.halted = err
+	p.o.Own.Halted(err)
+	for _, in := range p.openLocked() {
+		in.machine.Halted(err)
+	}
+}
+
+// Overdue implements raftstore.Machine.
+func (p *Pool) Overdue(last raftstore.Index, why error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.o.Own.Overdue(last, why)
+	for _, in := range p.awaiting {
+		in.machine.Overdue(last, why)
+	}
+}
+
+// LeaderCommitted implements raftstore.Machine. The members share what Options.Own learns from it.
+func (p *Pool) LeaderCommitted(commit raftstore.Index) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.o.Own.LeaderCommitted(commit)
+}
+
+// ListedBodies implements raftstore.Machine. No member has a history.
+func (*Pool) ListedBodies() (n uint64, history bool) { return 0, false }
+
+// stop ends the group, and then the engines of the members.
+func (p *Pool) stop() {
+	p.group.Stop()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.stopped = true
+	for _, in := range p.openLocked() {
+		p.stopLocked(in)
+	}
+}

@@ -1,0 +1,222 @@
+package pool
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+
+	"weida/internal/varint"
+	"weida/raftstore"
+	"weida/segment"
+)
+
+// snapshotFormat is the first number of a snapshot. Pool.leftAt follows, and then the uid, the name and the state of
+// Options.Own and of each member, in order of uid.
+const snapshotFormat = 1
+
+// closedState is the state of a closed member. It never changes.
+type closedState struct {
+	encoded []byte
+	runs    []bodyRun
+	large   []segment.Commit
+}
+
+type bodyRun struct {
+	first raftstore.BodyRef
+	n     uint64
+}
+
+func encodeState(state raftstore.BodySource) *closedState {
+	var b bytes.Buffer
+	_, _ = state.WriteTo(&b) // it returns only the errors of b
+	s := &closedState{encoded: bytes.Clone(b.Bytes())}
+	for first, n := range state.Bodies {
+		s.runs = append(s.runs, bodyRun{first, n})
+	}
+	for c := range state.LargeBodies {
+		s.large = append(s.large, c)
+	}
+	return s
+}
+
+// WriteTo implements raftstore.Source.
+func (s *closedState) WriteTo(w io.Writer) (int64, error) {
+	return raftstore.PlainSnapshot(s.encoded).WriteTo(w)
+}
+
+// Bodies implements raftstore.BodySource.
+func (s *closedState) Bodies(yield func(raftstore.BodyRef, uint64) bool) {
+	for _, run := range s.runs {
+		if !yield(run.first, run.n) {
+			return
+		}
+	}
+}
+
+// LargeBodies implements raftstore.BodySource.
+func (s *closedState) LargeBodies(yield func(segment.Commit) bool) {
+	for _, c := range s.large {
+		if !yield(c) {
+			return
+		}
+	}
+}
+
+// snapshot is the state of a pool at one moment.
+type snapshot struct {
+	leftAt uint64
+	queues []queueSnapshot
+}
+
+type queueSnapshot struct {
+	uid   uint64
+	name  string
+	state raftstore.BodySource
+}
+
+// Snapshot implements raftstore.Machine.
+func (p *Pool) Snapshot() raftstore.BodySource {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	s := &snapshot{leftAt: p.leftAt, queues: make([]queueSnapshot, 0, 1+len(p.members))}
+	s.queues = append(s.queues, queueSnapshot{uid: ownUID, state: p.o.Own.Snapshot()})
+	for _, m := range p.members {
+		s.queues = append(s.queues, queueSnapshot{m.uid, m.name, p.stateLocked(m)})
+	}
+	return s
+}
+
+// stateLocked returns the state of a member, whether it is open or closed.
+func (p *Pool) stateLocked(m *member) raftstore.BodySource {
+	if m.closed != nil {
+		return m.closed
+	}
+	return p.open[m.uid].machine.Snapshot()
+}
+
+// writeBytes is how much of a snapshot is collected for one write.
+const writeBytes = 64 << 10
+
+// WriteTo implements raftstore.Source.
+func (s *snapshot) WriteTo(w io.Writer) (written int64, err error) {
+	var state bytes.Buffer
+	b := varint.Append(nil, snapshotFormat, s.leftAt)
+	for k, q := range s.queues {
+		state.Reset()
+		_, _ = q.state.WriteTo(&state) // it returns only the errors of state
+		b = appendBytes(appendBytes(varint.Append(b, q.uid), []byte(q.name)), state.Bytes())
+		if len(b) < writeBytes && k < len(s.queues)-1 {
+			continue
+		}
+		n, err := w.Write(b)
+		written += int64(n)
+		if err != nil {
+			return written, err
+		}
+		b = b[:0]
+	}
+	return written, nil
+}
+
+// Bodies implements raftstore.BodySource.
+func (s *snapshot) Bodies(yield func(raftstore.BodyRef, uint64) bool) {
+	for _, q := range s.queues {
+		for first, n := range q.state.Bodies {
+			if !yield(first, n) {
+				return
+			}
+		}
+	}
+}
+
+// LargeBodies implements raftstore.BodySource.
+func (s *snapshot) LargeBodies(yield func(segment.Commit) bool) {
+	for _, q := range s.queues {
+		for c := range q.state.LargeBodies {
+			if !yield(c) {
+				return
+			}
+		}
+	}
+}
+
+// readSnapshot splits a snapshot into the states of its queues. Those list no bodies.
+func readSnapshot(src raftstore.Source) (*snapshot, error) {
+	var b bytes.Buffer
+	if _, err := src.WriteTo(&b); err != nil {
+		return nil, err
+	}
+	r := varint.Reader{Rest: b.Bytes()}
+	if r.Uint() != snapshotFormat {
+		r.Fail("its format is unknown")
+	}
+	s := &snapshot{leftAt: r.Uint()}
+	for first := true; first || len(r.Rest) > 0; first = false {
+		q := queueSnapshot{uid: r.Uint()}
+		q.name = string(r.Take(r.Uint()))
+		q.state = raftstore.PlainSnapshot(r.Take(r.Uint()))
+		if first != (q.uid == ownUID) || (!first && q.uid <= s.queues[len(s.queues)-1].uid) {
+			r.Fail("its queues are out of order")
+		}
+		s.queues = append(s.queues, q)
+	}
+	if err := r.End(); err != nil {
+		return nil, fmt.Errorf("the snapshot of a pool: %w", err)
+	}
+	return s, nil
+}
+
+// Restore implements raftstore.Machine. An open member keeps its engine. The engines of those that have left stop.
+func (p *Pool) Restore(src raftstore.Source) error {
+	s, err := readSnapshot(src)
+	if err != nil {
+		return err
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if err := p.o.Own.Restore(s.queues[0].state); err != nil {
+		return err
+	}
+	members := make([]*member, len(s.queues)-1)
+	for k, q := range s.queues[1:] {
+		members[k] = p.memberLocked(q.uid)
+		if members[k] == nil {
+			members[k] = &member{uid: q.uid, name: q.name, closed: emptyState}
+		}
+	}
+	p.members = members
+	p.leftAt = s.leftAt
+	for _, in := range p.openLocked() {
+		if p.memberLocked(in.uid) == nil {
+			p.stopLocked(in)
+		}
+	}
+	for k, q := range s.queues[1:] {
+		if err := p.restoreLocked(members[k], q.state.(raftstore.PlainSnapshot)); err != nil {
+			return fmt.Errorf("queue %q: %w", q.name, err)
+		}
+	}
+	return nil
+}
+
+// restoreLocked replaces the state of a member. A closed one opens, and closes again if it is small and idle.
+func (p *Pool) restoreLocked(m *member, state raftstore.PlainSnapshot) error {
+	if m.closed == nil {
+		p.open[m.uid].used = true
+		p.awaitLocked(p.open[m.uid])
+		return p.open[m.uid].machine.Restore(state)
+	}
+	if bytes.Equal(m.closed.encoded, state) {
+		return nil
+	}
+	in, err := p.startLocked(m, state)
+	if err != nil {
+		return err
+	}
+	if len(state) <= closedBytesMax && in.isIdleLocked() {
+		p.closeLocked(in, encodeState(in.machine.Snapshot()))
+	} else {
+		p.informLocked(in)
+	}
+	return nil
+}
