@@ -99,7 +99,7 @@ func TestQueueFormHasEveryField(t *testing.T) {
 	check = func(prefix string, spec reflect.Type) {
 		for f := range spec.Fields() {
 			name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
-			if f.Type == reflect.TypeFor[control.Exclusive]() || f.Name == "Delays" {
+			if f.Type == reflect.TypeFor[control.Exclusive]() || f.Name == "Delays" || name == "-" {
 				continue // only the cluster sets them
 			}
 			if f.Type.Kind() == reflect.Struct {

@@ -46,6 +46,9 @@ func (s *State) mutateValid(m *Mutation) Result {
 	if err := cmp.Or(s.admit(m, o), tooEarly); err != nil {
 		return o.result(false, err)
 	}
+	if err := s.admitPoolDeletion(m, o.queue); err != nil {
+		return o.result(false, err)
+	}
 	if m.Verb == Delete {
 		return o.result(s.markDeleted(m, o), nil)
 	}
@@ -60,7 +63,8 @@ func (s *State) mutateValid(m *Mutation) Result {
 		return o.result(false, err)
 	}
 	if m.Queue != nil {
-		err := cmp.Or(s.nodes.admitExclusive(m, o.queue), m.admitHistory(o.queue), s.admitDeadLetters(m, taken))
+		err := cmp.Or(s.nodes.admitExclusive(m, o.queue), m.admitHistory(o.queue), s.admitPooling(m, o.queue),
+			s.admitDeadLetters(m, taken))
 		if err != nil {
 			return o.result(false, err)
 		}
@@ -196,7 +200,8 @@ func (s *State) create(m *Mutation, taken *TakenDefaults) object {
 	}
 	s.put(o)
 	s.history.record(Added, o)
-	if o.queue != nil && len(m.Want) == o.queue.Spec.Replicas && s.nodes.spotsFlaw(KindQueue, m.Want, nil, false) == "" {
+	wantsGroup := o.queue != nil && o.queue.hasGroup() && len(m.Want) == o.queue.Spec.Replicas
+	if wantsGroup && s.nodes.spotsFlaw(KindQueue, m.Want, nil, false) == "" {
 		s.placements.placeQueue(&Place{Want: m.Want}, o, &s.nodes, &s.history)
 	}
 	return o

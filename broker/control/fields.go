@@ -49,6 +49,8 @@ var queueFields = specFields[QueueSpec]{
 	valueField(131, fieldPolicies, feature.Definitions, appendText, (*decoder).text,
 		func(s *QueueSpec) *string { return &s.Policies }),
 	flagField(170, fieldDelays, feature.DelayQueues, func(s *QueueSpec) *bool { return &s.Delays }),
+	flagField(172, fieldIsPool, feature.Pools, func(s *QueueSpec) *bool { return &s.IsPool }),
+	valueField(173, fieldPool, feature.Pools, appendText, (*decoder).text, func(s *QueueSpec) *string { return &s.Pool }),
 }
 
 var connectorFields = specFields[ConnectorSpec]{{

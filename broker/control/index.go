@@ -17,6 +17,7 @@ type index struct {
 	exclusive           uidGroups // queues, by the name of their node
 	deadLetterExchanges uidGroups // queues, by the name of that exchange
 	setters             uidGroups // queues, by Status.SetBy
+	pooled              uidGroups // queues, by the name of their pool
 	alternates          uidGroups // exchanges, by the name of their alternate exchange
 }
 
@@ -102,6 +103,7 @@ func (s *State) reindex(uid uint64) {
 	x.exclusive.set(uid, q.Spec.Lifetime.Exclusive.Node)
 	x.deadLetterExchanges.set(uid, q.Spec.Delivery.DeadLetterExchange)
 	x.setters.set(uid, q.Status.SetBy)
+	x.pooled.set(uid, q.Spec.Pool)
 	x.alternates.set(uid, e.Spec.AlternateExchange)
 }
 

@@ -64,6 +64,8 @@ func (r *NodeReconciler) work(t *task, s *State) (outcome, bool) {
 		return out, true
 	}
 	switch {
+	case o.queue != nil && !o.queue.hasGroup():
+		return r.pooled(t, o.queue, s), true
 	case o.queue != nil:
 		return r.queue(t, o.queue, s), true
 	case o.connector != nil:
@@ -182,6 +184,7 @@ func (r *NodeReconciler) ensure(t *task, q Queue, row *Replica, s *State) outcom
 	if row.Owner {
 		t.succeeded()
 		if q.Status.Step == Recovering {
+			r.recoverPooled(&q, s)
 			return outcome{command: &Command{Reached: &Reached{KindQueue, q.Metadata.UID, q.Status.Epoch}}}
 		}
 		return r.report(t, &q, s, nil)

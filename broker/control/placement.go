@@ -231,7 +231,7 @@ func (t *placementTable) placeQueue(c *Place, o object, nodes *nodeTable, h *his
 // For other mutations it only clears m.Want.
 func (s *State) Prepare(m *Mutation, reachable func(number uint64) bool, coming [][]Spot) {
 	m.Want = nil
-	if m.Kind != KindQueue || m.Queue == nil || s.queues[m.Name] != nil || m.Validate() != nil {
+	if m.Kind != KindQueue || m.Queue == nil || m.Queue.Pool != "" || s.queues[m.Name] != nil || m.Validate() != nil {
 		return
 	}
 	p := s.planner(reachable)

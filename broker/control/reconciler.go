@@ -23,6 +23,7 @@ type Options struct {
 	AddressFor func(registered string) string
 
 	Connectors ConnectorRuntime // runs connectors; none if nil: they stay pending
+	Pools      PoolRuntime      // runs the queues of pools; none if nil: they stay pending
 	// NoConnectorDir says that the node has no directory for connectors. File connectors then stay pending.
 	NoConnectorDir bool
 	// LeaderStays is called on the control leader when a drained node keeps leading a queue because all of the queue's

@@ -94,6 +94,10 @@ type QueueSpec struct {
 	// Delays marks the queue in which a delayed exchange keeps its messages. The cluster creates it. It needs cluster
 	// version 12.
 	Delays bool `json:"delays,omitzero"`
+	// IsPool marks the record of a pool, whose group holds other queues. It needs cluster version 13.
+	IsPool bool `json:"-"`
+	// Pool names the record of the pool whose group holds this queue. It needs cluster version 13.
+	Pool string `json:"-"`
 	// DeclaredArguments is the JSON of the flags and arguments that RabbitMQ's management API reads back. An apply without
 	// it keeps it. It needs cluster version 11.
 	DeclaredArguments string `json:"declaredArguments,omitzero"`

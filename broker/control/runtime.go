@@ -94,6 +94,22 @@ type LeaderRuntime interface {
 	ReconfigureControl(members []Replica) error
 }
 
+// PoolRuntime operates the queues in this node's replicas of pools. The rules of NodeRuntime apply. Its Ensure,
+// Group, StopAdmission, Drained and Disconnect also get such a queue, once it has joined a pool that this node leads.
+// The runtime calls Reconciler.WakeAll when this node begins to lead a pool.
+type PoolRuntime interface {
+	// Leads reports whether this node's open replica of a pool is its leader or its owner.
+	Leads(pool uint64) bool
+	// IsClosed reports whether a queue has joined the pool, and this node does not need it now. Wake is called when it
+	// does.
+	IsClosed(pool, queue uint64) bool
+	// Join makes a queue a member of the pool. version is that of the registry which q is from.
+	Join(pool uint64, q Queue, version uint64) (done bool, err error)
+	// Leave removes a queue from the pool for good, with its messages. It is called only after the queue's
+	// Status.Destroying is committed.
+	Leave(pool uint64, q Queue) (done bool, err error)
+}
+
 // ConnectorRuntime runs connectors on this node. The rules of NodeRuntime apply. Connectors store their own progress;
 // it is never in the control log.
 type ConnectorRuntime interface {

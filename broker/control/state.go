@@ -121,9 +121,9 @@ func (s *State) QueueName(uid uint64) string {
 	return ""
 }
 
-// Queues is AllQueues without those of delayed exchanges.
+// Queues is AllQueues without those of delayed exchanges, and without the records of pools.
 func (s *State) Queues() []Queue {
-	return s.QueuesWhere(func(q *Queue) bool { return !q.Spec.Delays })
+	return s.QueuesWhere(func(q *Queue) bool { return !q.Spec.Delays && !q.Spec.IsPool })
 }
 
 // AllQueues returns copies of all queues in order of name.

@@ -161,6 +161,8 @@ const (
 	CountedQueues = 13
 	// RoutedDelays lets a delayed message of AMQP record that it had no route to a lasting queue at its publish.
 	RoutedDelays = 13
+	// Pools lets many queues share one group.
+	Pools = 13
 )
 
 // Revocations lets the registry record the secrets that were revoked.
