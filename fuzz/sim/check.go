@@ -84,6 +84,8 @@ import (
 //	D1 unused        A leader that closes ends no client's stream (closingcheck.go).
 //	D2 no work       No replica stays closed while its queue has a dead letter, or beyond a deadline.
 //	D3 caught up     A leader closes only when each member that it reaches has its whole log.
+//	G1 own bodies    A pool releases a body only when its message has left, or its queue is deleted (poolreplica.go).
+//	G2 no remains    A deleted queue leaves no member and no body in its pool (poolrun.go).
 //	M1 once          In a maintenance run no delivery fails or times out, and every message has one handler.
 //	M2 no end        In a maintenance run no consumer ends.
 type checker struct {
@@ -91,6 +93,7 @@ type checker struct {
 	ledgers map[raftstore.GroupID]*ledger
 	copies  map[copyID]*message // that movers have sent
 	routed  []*routedMessage
+	bodies  map[queue.Ref]storedBody // of the pool
 }
 
 // ledger is the history of one queue, recorded when the first replica applies each entry.
@@ -208,7 +211,7 @@ func (k *checker) leads(r *replica, t raftstore.Term) {
 
 // applied compares an entry with what other replicas applied at its index. If it is new, its effects are recorded.
 func (k *checker) applied(r *replica, t raftstore.Term, i raftstore.Index, items []raftstore.Item) {
-	if r.applied != 0 && i != r.applied+1 {
+	if r.applied != 0 && (i <= r.applied || i > r.applied+1 && !r.isMember()) {
 		k.fail("Q4 %v applies entry %d after entry %d", r, i, r.applied)
 	}
 	r.applied, r.last = i, wal.Mark{Term: t, Index: i}
@@ -304,6 +307,9 @@ func (k *checker) effect(g raftstore.GroupID, entry wal.Mark, c queue.Command, e
 			l.offsets[key] = e.Offset
 		}
 		l.stored[e.Offset] = &stored{m: m, entry: entry}
+		if k.o.pools {
+			k.bodies[c.Body] = storedBody{g, e.Offset}
+		}
 	case queue.Duplicate:
 		if m := l.messages[c.Digest]; m != nil && m.routed != nil {
 			k.copyRepeated(m.routed)
@@ -324,6 +330,9 @@ func (k *checker) effect(g raftstore.GroupID, entry wal.Mark, c queue.Command, e
 
 // moved checks a sample of what leaders believe about their followers.
 func (k *checker) moved(r *replica, m *raftstore.Marks) {
+	if r.isMember() {
+		return // they are those of its pool
+	}
 	if r.role != raftstore.LeaderRole && m.Held[0] != 0 {
 		k.fail("Q8 %v does not lead, and reports entry %d as held", r, m.Held[0])
 	}

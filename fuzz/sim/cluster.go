@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"weida/broker/control"
+	"weida/broker/queue"
 	"weida/raftstore"
 )
 
@@ -45,6 +46,8 @@ type options struct {
 
 	closing bool // a work run whose queues are used now and then, and close in between (closingrun.go)
 	lagging bool // a closing run in which a node pauses whenever a producer comes
+
+	pools bool // the queues are in a pool (poolrun.go)
 
 	rollbacks bool // disks are put back to earlier states (rollbackrun.go)
 
@@ -96,6 +99,10 @@ type cluster struct {
 	subscriber *subscriber  // nil unless a fan-out run has an exclusive queue
 	wrongClock *node        // the only node whose wall clock is ever wrong; nil if any may be
 
+	// Of a pool run.
+	pool   *group
+	remade []*group // the queues that are deleted under faults
+
 	// Of an exchange run.
 	callers   []*caller
 	routes    *routeHistory
@@ -114,7 +121,10 @@ func newCluster(o options) *cluster {
 	c := &cluster{loop: &loop{seed: o.seed, rng: mathrand.New(mathrand.NewPCG(o.seed, 99))}, o: o, stats: newStats()}
 	c.net, c.oracle = newNetwork(c), &oracle{cluster: c}
 	c.net.late = o.latePerMille
-	c.check = &checker{cluster: c, ledgers: map[raftstore.GroupID]*ledger{}, copies: map[copyID]*message{}}
+	c.check = &checker{
+		cluster: c, ledgers: map[raftstore.GroupID]*ledger{}, copies: map[copyID]*message{},
+		bodies: map[queue.Ref]storedBody{},
+	}
 	for i := range o.nodes {
 		c.nodes = append(c.nodes, newNode(c, raftstore.NodeID(i+1)))
 	}
@@ -148,9 +158,18 @@ func (c *cluster) addQueue(spec control.QueueSpec) *group {
 }
 
 func (c *cluster) addNamedQueue(name string, spec control.QueueSpec) *group {
+	if c.o.pools {
+		spec = c.pooled(spec)
+	}
+	g := c.createQueue(name, spec)
+	c.groups = append(c.groups, g)
+	return g
+}
+
+// createQueue creates a record, which is not among the groups of the run.
+func (c *cluster) createQueue(name string, spec control.QueueSpec) *group {
 	q := c.registry.mutate(control.Mutation{Verb: control.Create, Name: name, Queue: &spec})
 	g := &group{id: raftstore.GroupID(q.Metadata.UID)}
-	c.groups = append(c.groups, g)
 	c.check.ledger(g.id).replicas = spec.Replicas
 	return g
 }
@@ -216,6 +235,15 @@ func (c *cluster) heal() {
 	}
 }
 
+// openMember opens a queue of the pool on all its nodes, so that it can be compared.
+func (c *cluster) openMember(g *group) {
+	for _, n := range c.nodes {
+		if p := n.poolOf(); p != nil && g != c.pool {
+			p.Use(uint64(g.id))
+		}
+	}
+}
+
 // unconverged returns why the cluster is not at rest, or "". At rest every message is answered, and every queue is
 // empty, placed as its spec says and equal on all replicas.
 func (c *cluster) unconverged() string {
@@ -225,7 +253,12 @@ func (c *cluster) unconverged() string {
 	if i := slices.IndexFunc(c.callers, func(p *caller) bool { return !p.finished() }); i >= 0 {
 		return fmt.Sprintf("the retries of %v have not completed them", c.callers[i].open)
 	}
-	for _, g := range c.groups {
+	groups := c.groups
+	if c.pool != nil {
+		groups = append([]*group{c.pool}, groups...)
+	}
+	for _, g := range groups {
+		c.openMember(g)
 		leader, q := c.leader(g), c.registry.queue(g)
 		if leader == nil {
 			return fmt.Sprintf("g%d has no leader; its status is %+v", g.id, q.Status)

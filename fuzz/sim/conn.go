@@ -60,13 +60,14 @@ func (c *conn) toClient(fn func()) {
 // serving returns the node's replica of a queue and its leader term, if it serves the queue. Otherwise term is nil.
 func (c *conn) serving(g *group) (r *replica, term *engine.LeaderTerm) {
 	c.n.closer.ask(uint64(g.id), openedByClient)
+	c.n.requestMember(g.id)
 	if r = c.n.replicas[g.id]; r == nil || !r.queue.Ready() || c.n.stopping {
 		return r, nil
 	}
 	r.queue.MarkUsed()
 	l := r.queue.Leadership()
 	if l.Leader.Node == 0 {
-		c.n.host.Expedite(g.id)
+		c.n.host.Expedite(r.first.id)
 		c.n.wake()
 	}
 	return r, l.Local
@@ -74,6 +75,9 @@ func (c *conn) serving(g *group) (r *replica, term *engine.LeaderTerm) {
 
 // redirect returns the node that a client tries after r has ended its stream. r may be nil.
 func (c *conn) redirect(r *replica) raftstore.NodeID {
+	if p := c.n.poolOf(); p != nil {
+		r = p.own
+	}
 	if r == nil || r.queue.Leadership().Leader.Node == 0 || c.n.chance(8) {
 		return c.n.anyNode()
 	}

@@ -37,7 +37,7 @@ func newController(n *node) *controller {
 	}
 	c.reconciler = control.NewReconciler(c, control.Options{ // short times, so that a run sees several changes finish
 		Node: n.key(), Name: n.String(), Disk: "disk-" + n.String(), Incarnation: n.incarnation, Founded: true,
-		Poll: 200, BackoffMax: 2000, Patience: 3000, Postponed: c.postponed, Usage: usage,
+		Poll: 200, BackoffMax: 2000, Patience: 3000, Postponed: c.postponed, Usage: usage, Pools: c,
 		AgreedTime: func() (int64, int) { return 0, 0 }, // the time of a request may be from a wrong clock
 	})
 	c.reconciler.Load(c.state)
@@ -48,7 +48,10 @@ func newController(n *node) *controller {
 // the second half of that time the others are dormant, so the node no longer announces that it opens them.
 func (c *controller) openSlowly() {
 	c.unopened = map[uint64]bool{}
-	for _, k := range c.state.Queues() {
+	for _, k := range c.state.AllQueues() {
+		if k.Spec.Delays {
+			continue
+		}
 		c.unopened[k.Metadata.UID] = true
 	}
 	closed := c.n.between(millisecond, second)
@@ -135,6 +138,9 @@ func (c *controller) replica(k control.Queue) *replica {
 
 // Ensure implements control.NodeRuntime.
 func (c *controller) Ensure(k control.Queue) (bool, error) {
+	if k.Spec.Pool != "" {
+		return c.ensureMember(k)
+	}
 	row := k.Status.Placement[slices.IndexFunc(k.Status.Placement, func(p control.Replica) bool {
 		return p.Number == uint64(c.n.id) && (p.Lost == "" || k.Status.Destroying)
 	})]
@@ -155,6 +161,11 @@ func (c *controller) Ensure(k control.Queue) (bool, error) {
 			return false, c.failed(fmt.Sprintf("open g%d", k.Metadata.UID), err)
 		}
 	}
+	return c.adopt(r, k)
+}
+
+// adopt brings an open replica in line with its record.
+func (c *controller) adopt(r *replica, k control.Queue) (bool, error) {
 	deleting := k.Metadata.DeletionTimestamp != 0
 	if deleting || k.Spec.IsExclusive() && k.Spec.Lifetime.Exclusive.Incarnation < c.n.incarnation {
 		r.queue.StopAdmission()

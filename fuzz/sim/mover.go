@@ -150,7 +150,7 @@ func (m *movePort) Open(_ context.Context, to mover.Target) (mover.Stream, *wire
 // A real node forwards a stream in that way.
 func (m *movePort) holderOf(uid uint64, node raftstore.NodeID) raftstore.NodeID {
 	n := m.r.n
-	q, _ := n.controller.state.QueueOf(uid)
+	q, _ := n.controller.state.GroupOf(uid)
 	rows := q.Status.Placement
 	if len(rows) == 0 || slices.ContainsFunc(rows, func(r control.Replica) bool { return r.Number == uint64(node) }) {
 		return node

@@ -99,6 +99,8 @@ func needsLoss(m mutation) mutation {
 // recovery, or other rules cover for it.
 var mutationList = []mutation{
 	bug("drop", "a message is confirmed and never stored"),
+	bugOf(poolOptions, "wrongQueue", "Q1", "a pool gives a message to another queue"),
+	bugOf(poolOptions, "releaseNeighbour", "G1", "a queue of a pool also releases the next body, which is another's"),
 	bug("swap", "two messages are delivered under each other's offset"),
 	bug("twice", "a retry is stored a second time"),
 	bug("byte", "a byte of a body changes before it is delivered"),

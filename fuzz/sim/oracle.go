@@ -60,9 +60,9 @@ func (o *oracle) proveHeld(r *replica, m *raftstore.Marks) {
 func (o *oracle) prove(r *replica, c claim) {
 	o.stats.proofs++
 	var on []raftstore.NodeID
+	g := r.first.id
 	for _, other := range o.nodes {
-		if other.logs[r.id] &&
-			(o.holds(other, r.id, c) || !c.flushed && o.held(r, other, c) || o.heldBeforeLoss(other, r.id, c)) {
+		if other.logs[g] && (o.holds(other, g, c) || !c.flushed && o.held(r, other, c) || o.heldBeforeLoss(other, g, c)) {
 			if on = append(on, other.id); len(on) == c.disks {
 				return
 			}
@@ -71,7 +71,7 @@ func (o *oracle) prove(r *replica, c claim) {
 	// A leader that was paused, and does not know of its successor, may count replicas that have been removed since. So
 	// may the leader of a deleted queue, whose replicas are removed without a membership change.
 	held := len(on)
-	if l := o.check.ledger(r.id); l.lastTerm > r.ledTerm || l.deleted {
+	if l := o.check.ledger(g); l.lastTerm > r.ledTerm || l.deleted {
 		held += lists.Count(l.removed, func(end raftstore.Index) bool { return end >= c.entry.Index })
 	}
 	if held < c.disks {
@@ -103,9 +103,10 @@ func (o *oracle) holds(n *node, g raftstore.GroupID, c claim) bool {
 
 // held reports whether a node had written an entry before it went down. That counts until r's node learns of it.
 func (o *oracle) held(r *replica, n *node, c claim) bool {
+	g := r.first.id
 	for _, incarnation := range slices.Backward(sortedKeys(n.images.ended)) {
 		believed := r.n.peers[n.id] && incarnation >= r.n.peerIncarnations[n.id]
-		if (believed || !c.current) && o.inLog(n, r.id, o.logOf(n.images.ended[incarnation], r.id), c.entry) {
+		if (believed || !c.current) && o.inLog(n, g, o.logOf(n.images.ended[incarnation], g), c.entry) {
 			return true
 		}
 	}

@@ -14,7 +14,7 @@ func (k *checker) checkQuiescence(n *node) {
 		r := n.replicas[id]
 		s, was := r.queue.Group().Status(), r.quiescedAt
 		r.quiescedAt = wal.Mark{}
-		if s.Replication == nil || !s.Replication.Quiesced || s.ReadOnly != nil || !isMember(s.Replication) {
+		if s.Replication == nil || !s.Replication.Quiesced || s.ReadOnly != nil || !isMember(s.Replication) || r.isMember() {
 			continue
 		}
 		r.quiescedAt = wal.Mark{Term: s.Marks.Term, Index: s.Marks.Written}

@@ -155,6 +155,12 @@ func (r *registry) queue(g *group) control.Queue {
 	return q
 }
 
+// placement returns the replicas of a queue's group.
+func (r *registry) placement(g *group) []control.Replica {
+	q, _ := r.state.GroupOf(uint64(g.id))
+	return q.Status.Placement
+}
+
 // converged reports whether the reconcilers have nothing left to do for a queue.
 func (r *registry) converged(g *group) bool {
 	q := r.queue(g)
@@ -173,6 +179,10 @@ func pinned(spec control.QueueSpec, nodes ...raftstore.NodeID) control.QueueSpec
 
 // move asks for a queue to be on these nodes. The reconcilers do the rest.
 func (r *registry) move(g *group, nodes ...raftstore.NodeID) {
+	if r.c.pool != nil && g != r.c.pool {
+		r.c.movePool()
+		return
+	}
 	r.c.note("g%d is to move to %v", g.id, nodes)
 	r.change(g, func(spec *control.QueueSpec) { *spec = pinned(*spec, nodes...) })
 }

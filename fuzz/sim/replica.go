@@ -25,6 +25,10 @@ type replica struct {
 	queue   *engine.Queue
 	streams []stream
 
+	pool      *poolReplica // nil unless it is the record of a pool
+	first     *replica     // the replica of its group's record, which is itself unless it is in a pool
+	continues bool         // it is a member that has been closed, and has not got its state yet
+
 	applied     raftstore.Index // 0 after a restore
 	last        wal.Mark        // the last entry that it has applied
 	written     map[uint64]bool // Batch.Written by tag, until the batch is appended
@@ -63,8 +67,14 @@ func newReplica(n *node, k control.Queue, row control.Replica) *replica {
 		MoveDue: func(*engine.Queue) { r.startMover() },
 	})
 	r.Machine = engine.NewMachine(r.queue)
+	r.first = r
+	if k.Spec.IsPool {
+		r.pool = newPoolReplica(r)
+	}
 	return r
 }
+
+func (r *replica) isMember() bool { return r.first != r }
 
 func (r *replica) String() string { return fmt.Sprintf("%v g%d", r.n, r.id) }
 
@@ -72,15 +82,24 @@ func (r *replica) String() string { return fmt.Sprintf("%v g%d", r.n, r.id) }
 func (r *replica) open(k control.Queue, row control.Replica) (err error) {
 	n := r.n
 	n.logs[r.id] = true
+	var machine raftstore.Machine = r
+	if r.pool != nil {
+		machine = r.pool
+	}
 	if row.Owner {
 		n.check.ledger(r.id).voters[n.id] = [][]raftstore.NodeID{{n.id}} // the power may fail during the open
-		_, err = n.host.OpenOwner(r.id, r, raftstore.OwnerOptions{Create: k.Status.ObservedGeneration == 0, Dissolved: true})
+		_, err = n.host.OpenOwner(r.id, machine, raftstore.OwnerOptions{
+			Create: k.Status.ObservedGeneration == 0, Dissolved: true,
+		})
 	} else {
-		_, err = n.host.OpenReplica(r.id, r, raftstore.ReplicaOptions{
+		_, err = n.host.OpenReplica(r.id, machine, raftstore.ReplicaOptions{
 			Self: raftstore.ReplicaID(row.Replica), Genesis: engine.GenesisOf(&k, &row), Preferred: engine.PreferredOf(&k),
 		})
 	}
 	if err != nil {
+		if r.pool != nil {
+			r.pool.forgetMembers()
+		}
 		return err
 	}
 	n.note("%v open as r%d at %d, owner: %v", r, row.Replica, r.applied, row.Owner)
@@ -200,6 +219,9 @@ func (r *replica) Role(role raftstore.Role, t raftstore.Term, l raftstore.Leader
 		}
 		r.ledTerm = t
 		r.n.check.leads(r, t)
+		if r.pool != nil {
+			r.n.controller.wakeAll()
+		}
 	}
 }
 
@@ -207,7 +229,11 @@ func (r *replica) Role(role raftstore.Role, t raftstore.Term, l raftstore.Leader
 func (r *replica) Restore(s raftstore.Source) error {
 	r.n.note("%v restores a snapshot", r)
 	r.last, r.restored = wal.Mark{}, true
-	r.applied, r.time.joinedAt, r.time.tick = 0, r.n.now, tickID{}
+	r.applied, r.time.joinedAt = 0, r.n.now
+	if !r.continues {
+		r.time.tick = tickID{}
+	}
+	r.continues = false
 	defer r.noteTick()
 	return r.Machine.Restore(s)
 }
@@ -217,7 +243,7 @@ func (r *replica) Halted(err error) {
 	n := r.n
 	n.note("%v halted: %v", r, err)
 	r.Machine.Halted(err)
-	if n.o.rollbacks && n.rollbacks.halted(r, err) {
+	if r.isMember() || n.o.rollbacks && n.rollbacks.halted(r, err) {
 		return
 	}
 	if errors.Is(err, raftstore.ErrForgot) {

@@ -39,6 +39,7 @@ var runKinds = []runKind{
 	{"handover", handOverOptions, handOverCases},
 	{"redo", redoOptions, redoCases},
 	{"closing", closingOptions, closingCases},
+	{"pools", poolOptions, poolCases},
 }
 
 // runName returns the name of the kind of a run.
@@ -48,6 +49,8 @@ func (o *options) runName() string {
 		return "redo"
 	case o.closing:
 		return "closing"
+	case o.pools:
+		return "pools"
 	case o.rollbacks:
 		return "rollback"
 	case o.growsTo > 0:
@@ -211,6 +214,9 @@ func (c *cluster) play() {
 			c.startClients(g)
 		}
 	}
+	if c.o.pools {
+		c.startPool()
+	}
 	if c.o.keys {
 		c.startKeys()
 	}
@@ -258,8 +264,7 @@ func (c *cluster) conclude() {
 		if c.check.history(g.id); c.o.maintenance {
 			c.check.ranOnce(g.id)
 		}
-		q := c.registry.queue(g)
-		for _, row := range q.Status.Placement {
+		for _, row := range c.registry.placement(g) {
 			r := c.node(raftstore.NodeID(row.Number)).replicas[g.id]
 			c.check.finalState(r)
 			c.readAll(g, r)
@@ -267,6 +272,9 @@ func (c *cluster) conclude() {
 		c.deleteQueue(g)
 	}
 	c.unsubscribe()
+	if c.pool != nil {
+		c.deletePool()
+	}
 	c.await("the deletion of the queues", func() string {
 		for _, n := range c.nodes {
 			if len(n.logs) > 0 {

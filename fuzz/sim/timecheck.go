@@ -74,6 +74,7 @@ type replicaTime struct {
 	tick      tickID              // the last one that it applied
 	appliedAt micros              // when it applied that Tick
 	missed    bool                // that Tick may be old, and the replica has not led since
+	aged      bool                // the clocks were compared when it applied that Tick, so its age does not change later
 	mayLeap   micros              // if it leads now
 }
 
@@ -138,8 +139,9 @@ func (r *replica) noteTick() {
 	})
 	if t := &r.time; id != t.tick {
 		origin := r.n.check.ledger(r.id).ticks[id]
-		t.tick, t.mayLeap, t.missed = id, 0, !t.leader || origin.at <= t.joinedAt
+		t.tick, t.mayLeap, t.missed = id, 0, !r.first.time.leader || origin.at <= r.first.time.joinedAt
 		t.appliedAt = r.n.now
+		t.aged = r.n.clocks.Compared()
 		r.excuseLeap()
 	}
 }
@@ -183,7 +185,7 @@ func (k *checker) tookOver(r *replica) {
 		}
 	}
 	l.model.countStoppedTime(l.ticks[r.time.tick].at, r.time.appliedAt, fromWall)
-	if r.n.clocks.Compared() {
+	if r.n.clocks.Compared() && !r.time.aged {
 		r.excuseLeap()
 	}
 	r.time.missed = false

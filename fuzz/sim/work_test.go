@@ -45,6 +45,11 @@ func TestClosingRunsCheckEveryRule(t *testing.T) {
 	cover(t, closingOptions, closingCases)
 }
 
+func TestPoolRunsCheckEveryRule(t *testing.T) {
+	tier.Search(t)
+	cover(t, poolOptions, poolCases)
+}
+
 func TestLeverRunsCheckEveryRule(t *testing.T) {
 	tier.Search(t)
 	cover(t, leverOptions, leverCases)

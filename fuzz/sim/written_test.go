@@ -67,7 +67,7 @@ func TestSameWrittenSeed(t *testing.T) {
 func TestRunsAreSelected(t *testing.T) {
 	for runs, want := range map[string]string{
 		"all": "plain work written maintenance keys exchanges cycles fanout due rollback growth history levers " +
-			"handover redo closing",
+			"handover redo closing pools",
 		"both": "plain work", "written": "written",
 		"plain": "plain", "": "",
 	} {
