@@ -205,6 +205,15 @@ func keys(n int) string {
 	return b.String() + `"end":""`
 }
 
+func TestNoRequestMakesAPool(t *testing.T) {
+	for _, field := range []string{`"isPool":true`, `"IsPool":true`, `"pool":"p"`, `"Pool":"p"`, `"-":true`, `"-":"p"`} {
+		body := `{"metadata":{"name":"a"},"spec":{` + field + `}}`
+		if m, err := decodeMutation(control.Create, control.KindQueue, nil, nil, []byte(body)); err == nil {
+			t.Errorf("%s gives %+v", body, m.Queue)
+		}
+	}
+}
+
 // Every field of a spec can be sent, and none has a type that the decoder cannot read.
 func TestEveryFieldIsRead(t *testing.T) {
 	q := control.QueueSpec{
@@ -229,7 +238,7 @@ func TestEveryFieldIsRead(t *testing.T) {
 	}
 	for _, v := range []any{q, c} {
 		for i := range reflect.ValueOf(v).NumField() {
-			if reflect.ValueOf(v).Field(i).IsZero() {
+			if reflect.ValueOf(v).Field(i).IsZero() && reflect.TypeOf(v).Field(i).Tag.Get("json") != "-" {
 				t.Errorf("%T: the test leaves %s out", v, reflect.TypeOf(v).Field(i).Name)
 			}
 		}

@@ -239,6 +239,7 @@ func FieldsOf(t reflect.Type) map[string]int {
 	for i := range t.NumField() {
 		m[jsonName(t.Field(i))] = i
 	}
+	delete(m, "-") // the tag of a field without JSON
 	return m
 }
 

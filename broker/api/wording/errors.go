@@ -78,7 +78,7 @@ func keysOf(t reflect.Type, tag, prefix string) (names, paths []string) {
 		t = t.Elem()
 	}
 	for i := 0; t.Kind() == reflect.Struct && i < t.NumField(); i++ {
-		if name, _, _ := strings.Cut(t.Field(i).Tag.Get(tag), ","); name != "" {
+		if name, _, _ := strings.Cut(t.Field(i).Tag.Get(tag), ","); name != "" && name != "-" {
 			innerNames, innerPaths := keysOf(t.Field(i).Type, tag, prefix+name+".")
 			names = append(append(names, name), innerNames...)
 			paths = append(append(paths, prefix+name), innerPaths...)

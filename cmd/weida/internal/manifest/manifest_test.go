@@ -50,6 +50,7 @@ func TestParseManifests(t *testing.T) {
 			"key of another place", "kind: Queue\nmetadata: {name: a}\nspec:\n  messageBytes: 1\n", 0,
 			[]string{"[4:3]", "did you mean \"spec.limits.messageBytes\"?"},
 		},
+		{"field without a key", "kind: Queue\nmetadata: {name: a}\nspec: {\"-\": true}\n", 0, []string{"unknown field"}},
 		{
 			"wrong case", "kind: Queue\nmetadata: {name: a}\nspec: {Replicas: 1}\n", 0,
 			[]string{"did you mean \"spec.replicas\"?"},

@@ -147,7 +147,7 @@ func (s Schema) entry(parent Value, key, value *yaml.Node, target reflect.Value)
 	var known []string
 	for i := range t.NumField() {
 		switch name, _, _ := strings.Cut(t.Field(i).Tag.Get(s.Tag), ","); name {
-		case "":
+		case "", "-":
 		case key.Value:
 			return s.decode(v, target.Field(i))
 		default:
