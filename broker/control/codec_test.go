@@ -73,6 +73,8 @@ func commands() []Command {
 	mutation.Queue.Lifetime, mutation.Queue.VirtualHost, mutation.Queue.OmitDeliveryCount = Lifetime{}, "", false
 	mutation.Queue.IgnoredArguments, mutation.Queue.DeleteOnCancel = "", false
 	mutation.Queue.Restoring, mutation.Queue.Delays = false, false
+	mutation.Queue.IsPool = false // see pool_test.go
+	mutation.Queue.Pool = ""
 	mutation.Queue.DeclaredArguments = ""
 	mutation.Queue.Policies = ""
 	mutation.Queue.AcceptedArguments, mutation.Queue.PriorityLevels = "", 0
@@ -239,9 +241,14 @@ func TestStrict(t *testing.T) {
 	}
 }
 
-// Every field survives a JSON round trip.
+// Every field that users can set survives a JSON round trip.
 func TestResourcesSurviveJSON(t *testing.T) {
-	for _, v := range []any{filled[Queue](), filled[Connector](), filled[Exchange](), filled[Mutation]()} {
+	q, m := filled[Queue](), filled[Mutation]()
+	for _, spec := range []*QueueSpec{&q.Spec, m.Queue} {
+		spec.IsPool = false
+		spec.Pool = ""
+	}
+	for _, v := range []any{q, filled[Connector](), filled[Exchange](), m} {
 		b, err := json.Marshal(v)
 		if err != nil {
 			t.Fatal(err)

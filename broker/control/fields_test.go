@@ -49,7 +49,7 @@ func fieldVersions() map[string]uint32 {
 		`{"delivery":{"deadLetterExchange":"x"}}`: 7, `{"delivery":{"ttl":"400d"}}`: 8, `{"omitDeliveryCount":true}`: 8,
 		`{"virtualHost":"/"}`: 8, `{"ignoredArguments":"x"}`: 8, `{"deleteOnCancel":true}`: 9,
 		`{"restoring":true}`: 10, `{"declaredArguments":"{}"}`: 11, `{"policies":"{}"}`: 11,
-		`{"delays":true}`: 12,
+		`{"delays":true}`: 12, `{"isPool":true}`: 13, `{"pool":"p"}`: 13,
 	}
 	for _, f := range policyfield.All {
 		value := map[policyfield.Kind]string{policyfield.Duration: `"1s"`, policyfield.Switch: "true"}[f.Kind]
@@ -63,13 +63,19 @@ func fieldVersions() map[string]uint32 {
 }
 
 func specOf(t *testing.T, parts ...string) *QueueSpec {
-	var spec QueueSpec
+	var spec struct {
+		QueueSpec
+		IsPool bool // these two have no JSON in a QueueSpec
+		Pool   string
+	}
 	for _, part := range parts {
 		if err := json.Unmarshal([]byte(part), &spec); err != nil {
 			t.Fatal(err)
 		}
 	}
-	return &spec
+	spec.QueueSpec.IsPool = spec.IsPool
+	spec.QueueSpec.Pool = spec.Pool
+	return &spec.QueueSpec
 }
 
 func TestEachPairOfFieldsNeedsTheHigherVersion(t *testing.T) {
@@ -80,7 +86,8 @@ func TestEachPairOfFieldsNeedsTheHigherVersion(t *testing.T) {
 			want := max(versions[a], versions[b])
 			for v := FirstClusterVersion; v <= MaxClusterVersion; v++ {
 				refusals := []*Error{m.CheckVersion(v)}
-				if m.Validate() == nil && !m.Queue.Delays { // such a queue has a fixed name and spec
+				hasRules := m.Queue.Delays || m.Queue.IsPool || m.Queue.Pool != "" // for its name, its spec or its pool
+				if m.Validate() == nil && !hasRules {
 					refusals = append(refusals, applyEncoded(&State{clusterVersion: v}, Command{Mutation: m}).Err)
 				}
 				for _, err := range refusals {

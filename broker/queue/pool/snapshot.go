@@ -214,6 +214,7 @@ func (p *Pool) restoreLocked(m *member, state raftstore.PlainSnapshot) error {
 		return err
 	}
 	if len(state) <= closedBytesMax && in.isIdleLocked() {
+		// An earlier release may have written other bytes for this state than an open member gives now.
 		p.closeLocked(in, encodeState(in.machine.Snapshot()))
 	} else {
 		p.informLocked(in)
