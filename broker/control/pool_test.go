@@ -68,12 +68,12 @@ func TestPoolingIsRefusedWithItsCause(t *testing.T) {
 
 func TestQueueOfAnUnplacedPoolIsDeletedBeforeThePool(t *testing.T) {
 	r, _, _ := newPoolRegistry(t)
-	r.refused(r.delete("p"), Conflict)
+	_ = r.refused(r.delete("p"), Conflict)
 	r.must(r.delete("q"))
-	r.refused(r.delete("p"), Conflict)
+	_ = r.refused(r.delete("p"), Conflict)
 	r.must(r.do(*new(LeaderReconciler).pooled(r.s.queues["q"], r.s).command))
 	r.must(r.delete("p"))
-	r.refused(r.create("late", QueueSpec{Pool: "p"}), Invalid)
+	_ = r.refused(r.create("late", QueueSpec{Pool: "p"}), Invalid)
 }
 
 // joiningPools leads every pool, and counts the joins.

@@ -110,7 +110,8 @@ func (m *Message) readDelay() *wire.Error {
 
 // markTemporary lets the copy in a delay queue end with the queues that it reaches now, if those are all temporary.
 func (d *delay) markTemporary(holder *destination, reached []*destination) {
-	if len(reached) > schedule.TemporaryMax || slices.ContainsFunc(reached, func(q *destination) bool { return q.lasting }) {
+	isLasting := func(q *destination) bool { return q.lasting }
+	if len(reached) > schedule.TemporaryMax || slices.ContainsFunc(reached, isLasting) {
 		return
 	}
 	var uids []uint64
