@@ -8,7 +8,7 @@ import (
 )
 
 // Paths returns the paths of the exported fields below a struct, such as Delivery.Backoff.Max. It follows pointers and
-// slices.
+// slices. It leaves out the fields without JSON, which no command can read or set.
 func Paths[T any]() []string { return paths(reflect.TypeFor[T](), "") }
 
 func paths(t reflect.Type, at string) (list []string) {
@@ -19,7 +19,7 @@ func paths(t reflect.Type, at string) (list []string) {
 		return []string{at[1:]}
 	}
 	for f := range t.Fields() {
-		if f.IsExported() {
+		if f.IsExported() && f.Tag.Get("json") != "-" {
 			list = append(list, paths(f.Type, at+"."+f.Name)...)
 		}
 	}
