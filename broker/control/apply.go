@@ -8,7 +8,7 @@ import (
 
 func (s *State) mutate(m *Mutation, rules int) Result {
 	if err := m.validate(rules); err != nil {
-		return s.find(m.Kind, m.Name).result(false, err)
+		return s.find(m.Kind, m.Name).unlessPool().result(false, err)
 	}
 	if why := clientNameFlaw(m.By); m.By != "" && why != "" {
 		return Result{Err: invalid(m.Kind, m.Name, "status.setBy", "status.setBy %s", why)}
@@ -19,7 +19,13 @@ func (s *State) mutate(m *Mutation, rules int) Result {
 	if m.Kind == KindNode {
 		return s.mutateNode(m)
 	}
+	if err := s.admitQueueName(m); err != nil {
+		return Result{Err: err}
+	}
+	m = s.withPool(m)
 	switch {
+	case m.Kind == KindPool && s.hasPools():
+		return s.mutatePool(m)
 	case !s.computesPolicies():
 	case m.Queue != nil:
 		return s.mutateQueue(m)
@@ -46,9 +52,6 @@ func (s *State) mutateValid(m *Mutation) Result {
 	if err := cmp.Or(s.admit(m, o), tooEarly); err != nil {
 		return o.result(false, err)
 	}
-	if err := s.admitPoolDeletion(m, o.queue); err != nil {
-		return o.result(false, err)
-	}
 	if m.Verb == Delete {
 		return o.result(s.markDeleted(m, o), nil)
 	}
@@ -63,7 +66,7 @@ func (s *State) mutateValid(m *Mutation) Result {
 		return o.result(false, err)
 	}
 	if m.Queue != nil {
-		err := cmp.Or(s.nodes.admitExclusive(m, o.queue), m.admitHistory(o.queue), s.admitPooling(m, o.queue),
+		err := cmp.Or(s.nodes.admitExclusive(m, o.queue), m.admitHistory(o.queue), s.admitPooled(m, o.queue),
 			s.admitDeadLetters(m, taken))
 		if err != nil {
 			return o.result(false, err)
@@ -135,8 +138,11 @@ func (s *State) admit(m *Mutation, o object) *Error {
 	if m.Queue != nil && m.Queue.Delays {
 		return m.admit(o.meta, 0, QueuesMax)
 	}
+	if m.Queue != nil && m.Queue.IsPool {
+		return m.admit(o.meta, len(s.index.pools), PoolsMax)
+	}
 	limit := s.limits().Queues
-	err := m.admit(o.meta, len(s.queues)-len(s.index.delayQueues), limit)
+	err := m.admit(o.meta, len(s.queues)-len(s.index.delayQueues)-len(s.index.pools), limit)
 	if err == nil && o.meta == nil {
 		err = cmp.Or(s.admitToQuotas(m), s.admitTemporary(m))
 	}
@@ -200,7 +206,7 @@ func (s *State) create(m *Mutation, taken *TakenDefaults) object {
 	}
 	s.put(o)
 	s.history.record(Added, o)
-	wantsGroup := o.queue != nil && o.queue.hasGroup() && len(m.Want) == o.queue.Spec.Replicas
+	wantsGroup := o.queue != nil && o.queue.HasGroup() && len(m.Want) == o.queue.Spec.Replicas
 	if wantsGroup && s.nodes.spotsFlaw(KindQueue, m.Want, nil, false) == "" {
 		s.placements.placeQueue(&Place{Want: m.Want}, o, &s.nodes, &s.history)
 	}

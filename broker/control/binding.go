@@ -257,7 +257,7 @@ func (t *exchangeTable) bindable(target routing.End, queues queueTable) (routing
 		return target, notFound(KindExchange, target.Name)
 	}
 	switch q := queues[target.Name]; {
-	case q == nil || q.Spec.Delays:
+	case q == nil || q.Spec.Delays || q.Spec.IsPool:
 		return target, notFound(KindQueue, target.Name)
 	case q.Metadata.DeletionTimestamp != 0:
 		return target, &Error{

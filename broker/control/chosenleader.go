@@ -28,7 +28,7 @@ func (t *placementTable) noteChosenLeader(c *Place) bool {
 
 // withoutChosenLeaders returns a new list with the queues whose leaders the balance may move.
 func (t *placementTable) withoutChosenLeaders(queues []*Queue) []*Queue {
-	return lists.Filter(queues, func(q *Queue) bool { return t.chosenLeaders[q.Metadata.UID] == 0 })
+	return lists.Filter(queues, func(q *Queue) bool { return q.HasGroup() && t.chosenLeaders[q.Metadata.UID] == 0 })
 }
 
 // writeChosenLeaders adds a uid and a node's number for each choice, in order of uid.

@@ -85,7 +85,7 @@ func (s *State) unattached(c *Connector) *Condition {
 	if why := s.denial(c.object()); why != "" {
 		return &Condition{CondAttachment, "NotAllowed", clip(why, messageMax)}
 	}
-	switch q := s.queues[c.Spec.Queue]; {
+	switch q := s.find(KindQueue, c.Spec.Queue).unlessPool().queue; {
 	case c.Spec.Exchange != "" && s.exchanges.byName[c.Spec.Exchange] == nil:
 		return &Condition{CondAttachment, "ExchangeNotFound", clip(fmt.Sprintf(
 			"there is no exchange %q; it attaches when there is", c.Spec.Exchange), messageMax)}

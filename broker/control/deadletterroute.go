@@ -57,10 +57,10 @@ func (s *State) DeadLetterTargets(uid uint64, m routing.Message) (_ []Queue, why
 		return s.boundTargets("delayed exchange", p.DeadLetterExchange, &m)
 	case p.DeadLetterExchange != "":
 		return s.boundTargets("dead-letter exchange", p.DeadLetterExchange, &m)
-	case s.queues[p.DeadLetterQueue] == nil:
+	case s.queues[p.DeadLetterQueue] == nil || s.queues[p.DeadLetterQueue].isPool():
 		return nil, fmt.Sprintf("the dead-letter queue %q does not exist; %s", p.DeadLetterQueue, createFor(source))
 	}
-	return []Queue{s.queues[p.DeadLetterQueue].clone()}, ""
+	return []Queue{s.located(s.queues[p.DeadLetterQueue])}, ""
 }
 
 // targetsByKeys returns the queues that the keys of a message name, or why its first key names none.
@@ -94,8 +94,8 @@ func (s *State) targetByKey(source *Queue, key string) (_ []Queue, whyNot string
 	if why != "" {
 		return nil, why
 	}
-	if q := s.queues[name]; q != nil && !q.Spec.Delays {
-		return []Queue{q.clone()}, ""
+	if q := s.queues[name]; q != nil && !q.Spec.Delays && !q.Spec.IsPool {
+		return []Queue{s.located(q)}, ""
 	}
 	return nil, fmt.Sprintf("the routing key %.255q names the queue %q, which does not exist; %s", key, name,
 		createFor(source))
@@ -119,7 +119,7 @@ func (s *State) boundTargets(role, exchange string, m *routing.Message) (list []
 	targets, err := t.routes.RouteMessage(nil, e.Metadata.UID, m)
 	for _, target := range targets {
 		if !target.Holds {
-			list = append(list, s.queues[target.Name].clone())
+			list = append(list, s.located(s.queues[target.Name]))
 		} else if q, ok := s.DelayQueue(target.Name); ok {
 			list = append(list, q)
 		} else {

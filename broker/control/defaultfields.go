@@ -57,7 +57,8 @@ var settings = func() (list []setting) {
 }()
 
 func isSettingPath(path string) bool {
-	return slices.ContainsFunc(settings, func(s setting) bool { return slices.Contains(s.paths, path) })
+	isIn := func(s setting) bool { return slices.Contains(s.paths, path) }
+	return path == pathPool || slices.ContainsFunc(settings, isIn)
 }
 
 func (s setting) isReplicas() bool { return s.paths[0] == pathReplicas }

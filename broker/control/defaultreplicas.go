@@ -30,6 +30,10 @@ func (s *State) ResolveReplicas(m *Mutation) (notice string) {
 		m.WantedReplicas = 0
 		return ""
 	}
+	if m.Queue.Pool != "" { // it takes those that the pool has when the entry is applied
+		m.WantedReplicas = 0
+		return ""
+	}
 	m.Queue.Replicas, m.WantedReplicas, notice = s.newReplicas(m)
 	if d := s.defaults.matching(m.Name); d != nil && m.Defaults != nil && m.Defaults.Restored == nil &&
 		s.takesDefaults(m.Name, m.Queue) && !slices.Contains(m.Defaults.Keep, pathReplicas) {
@@ -101,8 +105,11 @@ func (t *nodeTable) forNewQueue() int {
 
 // sizes returns what growQueues compares before and after a command: the nodes, and the replicas of a changed queue.
 func (s *State) sizes(c Command) (nodes, replicas int) {
-	if c.Mutation != nil && c.Mutation.Queue != nil && s.queues[c.Mutation.Name] != nil {
-		replicas = s.queues[c.Mutation.Name].Spec.Replicas
+	switch m := c.Mutation; {
+	case m != nil && m.Queue != nil && s.queues[m.Name] != nil:
+		replicas = s.queues[m.Name].Spec.Replicas
+	case m != nil && m.Pool != nil && s.pool(m.Name) != nil:
+		replicas = s.pool(m.Name).Spec.Replicas
 	}
 	return s.nodes.placeable(), replicas
 }
@@ -142,8 +149,14 @@ func (s *State) freesSources(c Command) bool {
 // growAll reports whether one of the queues has grown.
 func (s *State) growAll(queues []*Queue, res *Result) (grown bool) {
 	for _, q := range queues {
+		if !q.HasGroup() {
+			continue
+		}
 		if replicas := s.replicasWithRoute(q); replicas > q.Spec.Replicas {
 			s.grow(q, replicas)
+			if q.Spec.IsPool {
+				s.alignPooled(q, res)
+			}
 			res.otherQueues = new(append(*cmp.Or(res.otherQueues, new([]uint64)), q.Metadata.UID))
 			grown = true
 		}
@@ -167,6 +180,7 @@ func (s *State) withSources(name string) []*Queue {
 // replicasAlone returns the replicas that a queue can have now, apart from its dead-letter queue. A queue that is
 // being restored keeps the spec that the restore expects, and one that is pinned to a single node stays there.
 func (s *State) replicasAlone(q *Queue) int {
+	q = cmp.Or(s.pool(q.Spec.Pool), q)
 	t := q.Status.Defaults
 	if t == nil || t.WantedReplicas <= q.Spec.Replicas || q.Metadata.DeletionTimestamp != 0 || q.Spec.Restoring ||
 		q.Spec.Lifetime == LoadingLifetime || len(q.Spec.Placement.Nodes) == 1 {
@@ -184,7 +198,10 @@ func (s *State) replicasWithRoute(q *Queue) int {
 	wanted, seen := replicas, map[*Queue]bool{q: true}
 	for pending := []*Queue{q}; len(pending) > 0; pending = pending[1:] {
 		route := &pending[0].Spec.Delivery
-		targets := []*Queue{s.queues[route.DeadLetterQueue]}
+		targets := []*Queue{s.queues[route.DeadLetterQueue], s.pool(pending[0].Spec.Pool)}
+		if pending[0].Spec.IsPool { // its queues grow with it
+			targets = s.pooledIn(pending[0].PoolName())
+		}
 		for uid := range s.exchanges.reachedBy(route.exchangeRoute()) {
 			targets = append(targets, s.objectOf(uid).queue)
 		}
@@ -216,6 +233,7 @@ func (s *State) grow(q *Queue, replicas int) {
 func (m *Mutation) wantedAfter(old *Queue) int {
 	spec := m.Queue.WithDefaults()
 	switch {
+	case spec.Pool != "":
 	case old == nil && m.Defaults != nil && m.Defaults.Restored != nil:
 		return m.Defaults.Restored.WantedReplicas
 	case old == nil && m.WantedReplicas > spec.Replicas:
@@ -244,7 +262,7 @@ func (t *TakenDefaults) wanting(replicas int) *TakenDefaults {
 // MayLackReplicas reports whether a queue from before feature.WantedReplicas may have one replica only by accident.
 func MayLackReplicas(q *Queue) bool {
 	isOwn := q.Spec.IsExclusive() || q.Spec.Delays || routing.IsReplyQueue(q.Metadata.Name)
-	return q.Spec.Replicas == 1 && !isOwn && len(q.Spec.Placement.Nodes) == 0 &&
+	return q.Spec.Replicas == 1 && !isOwn && q.HasGroup() && len(q.Spec.Placement.Nodes) == 0 &&
 		!slices.Contains(q.taken().Fields, pathReplicas)
 }
 

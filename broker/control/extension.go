@@ -38,6 +38,8 @@ func (c *Command) extensions() []extensionField {
 			{100, "the spec of a quota", once, m.writeQuota, m.readQuota},
 			{105, "the spec of an issuer", once, m.writeIssuer, m.readIssuer},
 			{140, "the spec of a definition", once, m.writeDefinition, m.readDefinition},
+			{174, "the spec of a pool", once, m.writePool, m.readPool},
+			{175, "the pools of defaults", once, m.QueueDefaults.writePools, m.readDefaultPools},
 			{190, "a revocation", repeated, m.writeRevoked, m.readRevoked},
 			{200, "the wanted replicas", once, m.writeWantedReplicas, func(d *decoder) {
 				m.WantedReplicas = d.wantedReplicas()
@@ -104,6 +106,7 @@ func (s *State) otherExtensions() []extensionField {
 		{145, "the upgrade to version 11", once, s.writeVersion11At, s.readVersion11At},
 		{146, "the upgrade to delay queues", once, s.writeDelayQueuesAt, s.readDelayQueuesAt},
 		{171, "an ownerless queue", repeated, s.writeOwnerless, s.readOwnerless},
+		{175, "the pools of defaults", repeated, s.writeDefaultPools, s.readDefaultPools},
 	},
 		connectorFields.inSnapshot(s.connectors.specs, func(d *decoder) *ConnectorSpec {
 			if c := s.findUID(KindConnector, d.Uint()).connector; c != nil {

@@ -36,6 +36,10 @@ func (h *history) record(e Event, o object) {
 	c := Change{Version: h.index, Event: e, Kind: o.kind(), Name: o.meta.Name, UID: o.meta.UID}
 	r := o.result(false, nil)
 	c.Queue, c.Connector, c.Node = r.Queue, r.Connector, r.Node
+	if o.queue.isPool() {
+		c = Change{Version: h.index, Event: e, Kind: KindPool, Name: o.queue.PoolName(), UID: c.UID}
+		c.Pool = new(o.queue.AsPool())
+	}
 	h.add(c)
 }
 
@@ -105,6 +109,11 @@ func (s *State) Changes(after uint64, most int) ([]Change, bool) {
 			break
 		}
 		list = append(list, *c)
+		if c.Pool != nil {
+			pool := *c.Pool
+			pool.Status.Queues = len(s.index.pooled.members[c.Name]) // that number changes no version
+			list[len(list)-1].Pool = &pool
+		}
 	}
 	return list, true
 }

@@ -9,6 +9,7 @@ import (
 // is brought up to date at the end of each entry. The zero value is empty.
 type index struct {
 	delayQueues      uidSet
+	pools            uidSet // the records of pools
 	temporary        uidSet // queues with a lifetime
 	moving           uidSet // queues whose step is not Steady
 	defaultRoutes    uidSet // queues that have their dead-letter exchange from defaults
@@ -61,7 +62,7 @@ func (g *uidGroups) set(uid uint64, group string) {
 // endEntry indexes what an entry has changed, and adds that to the history.
 func (s *State) endEntry() {
 	for i := range s.history.fresh {
-		if c := &s.history.fresh[i]; c.Kind == KindQueue || c.Kind == KindExchange {
+		if c := &s.history.fresh[i]; c.Kind == KindQueue || c.Kind == KindPool || c.Kind == KindExchange {
 			s.reindex(c.UID)
 		} else if c.Kind == KindQuota {
 			s.usage.follow(s.quotas)
@@ -96,6 +97,7 @@ func (s *State) reindex(uid uint64) {
 		e = new(Exchange)
 	}
 	x.delayQueues.set(uid, q.Spec.Delays)
+	x.pools.set(uid, q.Spec.IsPool)
 	x.temporary.set(uid, q.Spec.Lifetime != Lifetime{})
 	x.moving.set(uid, q.Status.Step != Steady)
 	x.defaultRoutes.set(uid, q.hasExchangeFromDefaults())

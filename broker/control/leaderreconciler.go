@@ -123,7 +123,7 @@ func (r *LeaderReconciler) work(t *task, s *State) (outcome, bool) {
 	r.proposed.set(t.uid, nil)
 	o := s.objectOf(t.uid)
 	switch {
-	case o.queue != nil && !o.queue.hasGroup():
+	case o.queue != nil && !o.queue.HasGroup():
 		return r.pooled(o.queue, s), true
 	case o.queue != nil && o.meta.DeletionTimestamp != 0:
 		return r.removal(o.queue, s), true

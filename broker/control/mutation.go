@@ -78,9 +78,11 @@ type Mutation struct {
 	// WantedReplicas is how many replicas a queue is meant to have; see ResolveReplicas and StateReplicas. With 0, an
 	// existing queue wants as many as before. It needs cluster version 13.
 	WantedReplicas int `json:"wantedReplicas,omitempty"`
+	// Pool is the spec of an apply or a create of that kind.
+	Pool *PoolSpec `json:"pool,omitempty"`
 }
 
-// kindRules has the rules for the mutations of a kind that is placed on no node.
+// kindRules has the rules for the mutations of a kind other than Queue, Connector and Node.
 type kindRules struct {
 	kind     Kind
 	requires requirement
@@ -92,7 +94,7 @@ type kindRules struct {
 	noDrain, wrongShape string
 	// validate checks the spec of an apply or a create, after the checks that all kinds share.
 	validate func(*Mutation, refuseField) *Error
-	// mutate applies a valid mutation that the cluster version allows.
+	// mutate applies a valid mutation that the cluster version allows. It is nil for a pool, whose record is a queue.
 	mutate func(*State, *Mutation) Result
 }
 
@@ -167,10 +169,18 @@ var unplacedKinds = []kindRules{
 		validate:   func(m *Mutation, refuse refuseField) *Error { return m.Definition.validate(refuse) },
 		mutate:     (*State).mutateDefinition,
 	},
+	{
+		kind: KindPool, requires: requirement{"pools need", feature.Pools},
+		hasSpec:    func(m *Mutation) bool { return m.Pool != nil },
+		wrongSpec:  "only a pool has a pool's spec",
+		noDrain:    "only a pool without queues is deleted, so it takes no drain deadline",
+		wrongShape: "a change of a pool carries its spec, and its deletion carries none",
+		validate:   (*Mutation).validatePool,
+	},
 }
 
 // kindChoices names the kinds for a mutation that has none of them.
-const kindChoices = "Client, Definition, Issuer, QueueDefaults, Quota, Queue, Exchange or Connector"
+const kindChoices = "Client, Definition, Issuer, Pool, QueueDefaults, Quota, Queue, Exchange or Connector"
 
 // unplacedRules returns the row of a kind in unplacedKinds, or nil.
 func unplacedRules(kind Kind) *kindRules {
@@ -193,6 +203,7 @@ type Result struct {
 	Quota         *Quota         `json:",omitempty"` // as Client
 	Issuer        *Issuer        `json:",omitempty"` // as Client
 	Definition    *Definition    `json:",omitempty"` // as Client
+	Pool          *Pool          `json:",omitempty"` // of the mutation of a pool; Queue then has its record
 
 	// otherQueues is nil, or has the uids of the queues whose specs a change of routes has changed. It is a pointer, so
 	// that a Result stays comparable.
@@ -219,6 +230,7 @@ type Change struct {
 	Quota         *Quota
 	Issuer        *Issuer
 	Definition    *Definition
+	Pool          *Pool
 }
 
 // Reason is why a mutation was refused.

@@ -64,7 +64,7 @@ func (r *NodeReconciler) work(t *task, s *State) (outcome, bool) {
 		return out, true
 	}
 	switch {
-	case o.queue != nil && !o.queue.hasGroup():
+	case o.queue != nil && !o.queue.HasGroup():
 		return r.pooled(t, o.queue, s), true
 	case o.queue != nil:
 		return r.queue(t, o.queue, s), true

@@ -231,7 +231,11 @@ func (t *placementTable) placeQueue(c *Place, o object, nodes *nodeTable, h *his
 // For other mutations it only clears m.Want.
 func (s *State) Prepare(m *Mutation, reachable func(number uint64) bool, coming [][]Spot) {
 	m.Want = nil
-	if m.Kind != KindQueue || m.Queue == nil || m.Queue.Pool != "" || s.queues[m.Name] != nil || m.Validate() != nil {
+	if m.Kind != KindQueue || m.Queue == nil || s.queues[m.Name] != nil || m.Validate() != nil {
+		return
+	}
+	filled, _, _ := s.withDefaults(m) // it refuses no new queue
+	if filled.Queue.Pool != "" {
 		return
 	}
 	p := s.planner(reachable)
@@ -239,7 +243,6 @@ func (s *State) Prepare(m *Mutation, reachable func(number uint64) bool, coming 
 	for _, w := range slices.Concat(coming...) {
 		p.loads.add(w.Number, false, w.Lead, 1)
 	}
-	filled, _, _ := s.withDefaults(m) // it refuses no new queue
 	m.Want, _ = p.wanted(&Queue{Spec: filled.Queue.WithDefaults()})
 }
 

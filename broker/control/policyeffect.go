@@ -24,7 +24,8 @@ var LoadingLifetime = Lifetime{Expires: Duration(364*day + time.Second)}
 func (q *Queue) prefix() string { return routing.PrefixIn(q.Metadata.Name, q.Spec.VirtualHost) }
 
 func (q *Queue) takesPolicies() bool {
-	return !routing.IsReplyQueue(q.Metadata.Name) && !q.Spec.Delays && !q.Spec.PolicyRecord().Exempt
+	return !routing.IsReplyQueue(q.Metadata.Name) && !q.Spec.Delays && !q.Spec.IsPool &&
+		!q.Spec.PolicyRecord().Exempt
 }
 
 // recordedKeys returns the arguments of DeclaredArguments, under the keys of a policy. To save their decoding, it

@@ -242,6 +242,7 @@ func (s *State) WithPolicies(m Mutation) Mutation {
 	case m.Queue == nil:
 		return s.withNarrowedClient(m)
 	}
+	m = *s.withPool(&m)
 	q := s.declareOf(&m)
 	if old := s.queues[m.Name]; old != nil {
 		q.Spec.DeclaredArguments = cmp.Or(q.Spec.DeclaredArguments, old.Spec.DeclaredArguments)

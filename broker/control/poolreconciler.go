@@ -2,12 +2,17 @@ package control
 
 // pooled works on a queue of a pool that this node leads. The other replicas follow the pool's log.
 func (r *NodeReconciler) pooled(t *task, record *Queue, s *State) outcome {
-	pools, pool := r.o.Pools, s.queues[record.Spec.Pool].Metadata.UID
-	if pools == nil || !pools.Leads(pool) || (!record.changing() && pools.IsClosed(pool, t.uid)) {
+	pools, of := r.o.Pools, s.pool(record.Spec.Pool)
+	pool := of.Metadata.UID
+	leads := pools != nil && pools.Leads(pool)
+	if pools != nil && !leads {
+		pools.Follow(record)
+	}
+	if !leads || (!record.changing() && pools.IsClosed(pool, t.uid)) {
 		t.succeeded()
 		return outcome{settled: !record.changing()}
 	}
-	if s.queues[record.Spec.Pool].Status.ObservedGeneration == 0 {
+	if of.Status.ObservedGeneration == 0 {
 		return outcome{wait: r.o.Poll} // the control leader may still replace the pool's replicas by empty ones
 	}
 	q := record.clone()
@@ -35,9 +40,12 @@ func (r *NodeReconciler) pooled(t *task, record *Queue, s *State) outcome {
 	return outcome{status: ready, settled: !q.changing()}
 }
 
-// recoverPooled schedules the queues of a pool that has just been recovered, because their joins may be lost.
+// recoverPooled schedules the queues of a group that has just been recovered, because their joins may be lost.
 func (r *NodeReconciler) recoverPooled(pool *Queue, s *State) {
-	for _, uid := range s.index.pooled.members[pool.Metadata.Name].sorted() {
+	if !pool.Spec.IsPool {
+		return
+	}
+	for _, uid := range s.index.pooled.members[pool.PoolName()].sorted() {
 		r.restart(uid)
 	}
 }
@@ -53,7 +61,7 @@ func (r *NodeReconciler) unfinished(t *task, err error) outcome {
 // pooled finishes the deletion of a queue whose pool has never been ready, or has lost its disks. Otherwise the pool's
 // leader does that.
 func (r *LeaderReconciler) pooled(q *Queue, s *State) outcome {
-	switch pool := &s.queues[q.Spec.Pool].Status; {
+	switch pool := &s.pool(q.Spec.Pool).Status; {
 	case q.Metadata.DeletionTimestamp == 0:
 		return outcome{settled: true}
 	case pool.ObservedGeneration == 0 || s.nodes.dataLoss(pool) != nil:

@@ -33,6 +33,14 @@ type QueueDefaultsSpec struct {
 	Queue DefaultValues `json:"queue"`
 	// Stream has the values for streams, which take none from Queue. It needs cluster version 10.
 	Stream DefaultValues `json:"stream,omitzero"`
+	// Pools are those that a new queue may join. It takes the one with the fewest queues. It needs cluster version 13.
+	Pools []string `json:"pools,omitempty"`
+}
+
+// Equal reports whether two specs have the same values.
+func (s *QueueDefaultsSpec) Equal(other *QueueDefaultsSpec) bool {
+	return s.Match == other.Match && s.Queue == other.Queue && s.Stream == other.Stream &&
+		slices.Equal(s.Pools, other.Pools)
 }
 
 // DefaultValues are the fields of a QueueSpec that can have a default. A zero field has none.
@@ -66,6 +74,7 @@ func (s QueueDefaultsSpec) stored() QueueDefaultsSpec {
 	whole := s.Queue.Spec().WithDefaults()
 	s.Queue.Delivery, s.Queue.Compression = whole.Delivery, whole.Compression
 	s.Stream.Compression = s.Stream.Spec().WithDefaults().Compression
+	s.Pools = cloneList(s.Pools)
 	return s
 }
 
@@ -102,7 +111,7 @@ func (s *QueueDefaultsSpec) validate(refuse func(string, string, ...any) *Error)
 	}
 	err := ValidateQueue(cmp.Or(name, "*"), s.Queue.Spec())
 	if err == nil {
-		return s.validateStream(cmp.Or(name, "*"), refuse)
+		return cmp.Or(s.validateStream(cmp.Or(name, "*"), refuse), s.validatePools(refuse))
 	}
 	nested := strings.NewReplacer("spec.", "spec.queue.")
 	return refuse(nested.Replace(err.Field), "%s", nested.Replace(err.Message))
@@ -145,7 +154,7 @@ func (t *defaultsTable) mutate(m *Mutation, h *history) Result {
 			return false, invalid(m.Kind, m.Name, "spec.match", "spec.match %.80q is that of the defaults %.80q, and only "+
 				"one can count; change those instead", spec.Match, other.Metadata.Name)
 		}
-		return old != nil && old.Spec == spec, nil
+		return old != nil && old.Spec.Equal(&spec), nil
 	}, func(meta Metadata) *QueueDefaults { return t.put(meta, m.QueueDefaults.stored()) })
 }
 

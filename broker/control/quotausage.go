@@ -25,7 +25,7 @@ func (s *State) shareOf(q *Queue, e *Exchange) quotaShare {
 	switch routes := &s.exchanges.routes; {
 	case e != nil:
 		return quotaShare{e.Metadata.Name, true, routes.LenTo(e.Metadata.UID)}
-	case q != nil && !q.Spec.Delays && !q.isDiscarded():
+	case q != nil && !q.Spec.Delays && !q.Spec.IsPool && !q.isDiscarded():
 		return quotaShare{q.Metadata.Name, false, routes.LenTo(q.Metadata.UID)}
 	}
 	return quotaShare{}

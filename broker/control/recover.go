@@ -118,7 +118,7 @@ func (f *Refounding) Apply(s *State) {
 	s.nodes.syncStatus(&s.cluster, &s.history)
 	for _, q := range slices.Clone(s.ordered) {
 		switch number, kept := f.Keep[q.Metadata.UID]; {
-		case !q.hasGroup(): // it is recovered with its pool
+		case !q.HasGroup(): // it is recovered with its pool
 		case kept:
 			s.placements.beginRecovery(q.object(), s.nodes.get(number), true, &s.history)
 		case q.Metadata.DeletionTimestamp != 0:

@@ -3,6 +3,8 @@ package control
 import (
 	"cmp"
 	"fmt"
+
+	"weida/internal/lists"
 )
 
 // Register is a node's report about itself. It is proposed at every start, and when the node's record is out of date.
@@ -136,7 +138,7 @@ func (s *State) registerFirst(c *Register) Result {
 		ID: clusterID([]string{c.Fingerprint}), Epoch: 1,
 		Replicas: []Replica{{Replica: 1, Number: 1, Node: c.Fingerprint, Disk: c.Disk, Made: true}},
 	}
-	for _, q := range s.ordered {
+	for _, q := range lists.Filter(s.ordered, (*Queue).HasGroup) {
 		rows := cloneList(q.Status.Placement)
 		if rows == nil {
 			rows = []Replica{{Node: c.Fingerprint, Disk: c.Disk, Owner: true}}

@@ -96,8 +96,8 @@ type QueueSpec struct {
 	Delays bool `json:"delays,omitzero"`
 	// IsPool marks the record of a pool, whose group holds other queues. It needs cluster version 13.
 	IsPool bool `json:"-"`
-	// Pool names the record of the pool whose group holds this queue. It needs cluster version 13.
-	Pool string `json:"-"`
+	// Pool names the pool whose group holds this queue. It cannot be changed, and needs cluster version 13.
+	Pool string `json:"pool,omitzero"`
 	// DeclaredArguments is the JSON of the flags and arguments that RabbitMQ's management API reads back. An apply without
 	// it keeps it. It needs cluster version 11.
 	DeclaredArguments string `json:"declaredArguments,omitzero"`

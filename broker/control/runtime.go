@@ -103,6 +103,8 @@ type PoolRuntime interface {
 	// IsClosed reports whether a queue has joined the pool, and this node does not need it now. Wake is called when it
 	// does.
 	IsClosed(pool, queue uint64) bool
+	// Follow gives a queue its spec, if it is open in a pool that this node does not lead. It must not keep q.
+	Follow(q *Queue)
 	// Join makes a queue a member of the pool. version is that of the registry which q is from.
 	Join(pool uint64, q Queue, version uint64) (done bool, err error)
 	// Leave removes a queue from the pool for good, with its messages. It is called only after the queue's

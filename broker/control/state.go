@@ -71,13 +71,14 @@ func NewState() *State { return new(State) }
 // Version is the index of the last entry applied, 0 before the first.
 func (s *State) Version() uint64 { return s.version }
 
-// Queue returns a copy of the queue of that name.
+// Queue returns a copy of the queue of that name. That of a pooled queue has the placement of its pool. The record of a
+// pool is not found by name.
 func (s *State) Queue(name string) (Queue, bool) {
 	q := s.queues[name]
-	if q == nil {
+	if q == nil || q.Spec.IsPool {
 		return Queue{}, false
 	}
-	return q.clone(), true
+	return s.located(q), true
 }
 
 // Connector returns a copy of the connector of that name.
@@ -97,10 +98,10 @@ func (s *State) Unmade(uid, replica uint64) bool {
 	})
 }
 
-// QueueOf returns a copy of the queue with that uid, whatever its name.
+// QueueOf is Queue by uid. It also finds the record of a pool.
 func (s *State) QueueOf(uid uint64) (Queue, bool) {
-	if n, ok := s.names[uid]; ok && n.kind == KindQueue {
-		return s.Queue(n.name)
+	if q := s.findUID(KindQueue, uid).queue; q != nil {
+		return s.located(q), true
 	}
 	return Queue{}, false
 }

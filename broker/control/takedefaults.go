@@ -97,7 +97,7 @@ func (s *State) fill(name string, spec QueueSpec, keep []string) (QueueSpec, *Ta
 		if open && one.in(keep) {
 			taken.Kept = append(taken.Kept, one.paths[0])
 		}
-		if one.in(ofPolicies) {
+		if one.in(ofPolicies) || (one.isReplicas() && spec.Pool != "") {
 			continue
 		}
 		if !open || one.in(keep) || len(paths) == 0 || one.isReplicas() && s.queues[name] != nil &&
@@ -187,6 +187,11 @@ func (s *State) returnsDeadLetters(name string, p *DeliveryPolicy) bool {
 // refill returns what the present defaults make of an existing queue. Its replicas never decrease.
 func (s *State) refill(q *Queue) (QueueSpec, *TakenDefaults) {
 	spec, taken := s.fill(q.Metadata.Name, unfilled(s.declaredQueue(q).OwnSpec()), q.taken().Kept)
+	if slices.Contains(q.taken().Fields, pathPool) {
+		taken = cmp.Or(taken, new(TakenDefaults))
+		taken.From = cmp.Or(taken.From, q.taken().From)
+		taken.Fields = append(taken.Fields, pathPool)
+	}
 	return spec.WithDefaults(), taken
 }
 
@@ -230,11 +235,12 @@ func (s *State) withDefaults(m *Mutation) (*Mutation, *TakenDefaults, *Error) {
 		if !s.takesDefaults(m.Name, &spec) && !spec.IsExclusive() && s.ClusterVersion() >= feature.Definitions {
 			taken = (&TakenDefaults{Kept: m.Defaults.Keep}).clone() // a stated value also wins over a policy
 		}
-		if !slices.Contains(m.Defaults.Keep, pathReplicas) && !spec.IsExclusive() {
+		if !slices.Contains(m.Defaults.Keep, pathReplicas) && !spec.IsExclusive() && spec.Pool == "" {
 			spec.Replicas = max(spec.Replicas, s.replicasForDefaultSources(m.Name))
 		}
 		filled.Queue = &spec
-		return &filled, taken, nil
+		m, taken = s.withDefaultPool(&filled, taken)
+		return m, taken, nil
 	}
 	spec, taken := s.refill(old)
 	if !s.takesDefaults(m.Name, &old.Spec) || !sameQueueSpec(&spec, new(m.Queue.WithDefaults())) {
@@ -250,7 +256,9 @@ func (s *State) withDefaults(m *Mutation) (*Mutation, *TakenDefaults, *Error) {
 // dependsOnDefaults reports whether defaults have decided what a queue needs of its dead-letter queue.
 // t may be nil.
 func (t *TakenDefaults) dependsOnDefaults() bool {
-	return t != nil && (slices.Contains(t.Fields, pathDeadLetterQueue) || slices.Contains(t.Fields, pathReplicas))
+	return t != nil && slices.ContainsFunc(t.Fields, func(path string) bool {
+		return path == pathDeadLetterQueue || path == pathReplicas || path == pathPool
+	})
 }
 
 // replicasForDefaultSources returns the replicas that defaults require of a dead-letter queue, if the nodes suffice.

@@ -17,6 +17,8 @@ func (s *State) whyNoDefaults(name string, spec *QueueSpec) string {
 		return "a stream takes no defaults"
 	case spec.Delays:
 		return "the queue of a delayed exchange takes no defaults"
+	case spec.IsPool:
+		return "a pool takes no defaults"
 	case spec.IsExclusive():
 		return "an exclusive queue takes no defaults"
 	case spec.Lifetime.AutoDelete:

@@ -234,6 +234,9 @@ func validateQueue(name string, s QueueSpec, rules int) *Error {
 	if err := cmp.Or(validatePlacement(s, refuse), s.validateLifetime(refuse)); err != nil {
 		return err
 	}
+	if err := s.validatePooled(refuse); err != nil {
+		return err
+	}
 	if s.DrainDeadline < 0 || s.DrainDeadline > Duration(DrainMax) {
 		return refuse("spec.drainDeadline", "%v: above 0s and at most %v are allowed",
 			time.Duration(s.DrainDeadline), DrainMax)

@@ -99,6 +99,7 @@ func (m *Mutation) CheckVersion(clusterVersion uint32) *Error {
 		queueFields.require(&r, new(d.Queue.Spec()))
 		queueFields.require(&r, new(d.Stream.Spec()))
 		r.add(d.hasStreamValues(), "spec.stream needs", feature.StreamDefaults)
+		r.add(len(d.Pools) > 0, fieldPools+" needs", feature.Pools)
 	}
 	queueFields.require(&r, m.Queue)
 	connectorFields.require(&r, m.Connector)

@@ -45,13 +45,22 @@ func poolOptions(o *options) {
 func (c *cluster) pooled(spec control.QueueSpec) control.QueueSpec {
 	if c.pool == nil {
 		nodes := c.shuffled()[:pick(c.loop, []int{3, 3, len(c.nodes)})]
-		c.pool = c.createQueue(poolName, pinned(control.QueueSpec{IsPool: true}, nodes...))
+		c.pool = c.createQueue(control.PoolRecord(poolName), pinned(control.QueueSpec{}, nodes...))
 	}
 	spec.Pool = poolName
 	spec.Replicas = c.registry.queue(c.pool).Spec.Replicas
 	spec.Durability = control.Flushed
 	spec.Placement = control.PlacementSpec{}
 	return spec
+}
+
+// asPoolMutation turns the mutation of the pool's record into that of the pool.
+func asPoolMutation(m control.Mutation) control.Mutation {
+	to := control.Mutation{Verb: m.Verb, Kind: control.KindPool, Name: poolName, At: m.At}
+	if spec := m.Queue; spec != nil {
+		to.Pool = &control.PoolSpec{Replicas: spec.Replicas, Durability: spec.Durability, Placement: spec.Placement}
+	}
+	return to
 }
 
 // movePool takes the place of the move of a queue. It moves the pool, or its leadership, or does nothing.

@@ -130,6 +130,9 @@ func (r *registry) propose(from *node, command control.Command) {
 // mutate commits a user's change of a queue, and returns the queue.
 func (r *registry) mutate(m control.Mutation) *control.Queue {
 	m.Kind, m.At = control.KindQueue, r.c.unixMilli()
+	if m.Name == control.PoolRecord(poolName) {
+		m = asPoolMutation(m)
+	}
 	if n := r.c.wrongClock; n != nil {
 		m.At = max(m.At+int64(n.wallError/millisecond), 1)
 	}

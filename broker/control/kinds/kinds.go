@@ -42,6 +42,7 @@ type Column struct{ Heading, Value string }
 
 // All has the kinds in the order in which they are listed, backed up and restored.
 var All = []Row{
+	{Kind: control.KindPool, Noun: "pools", Create: "create pool NAME", ApplyOrder: 18, Placed: true},
 	{
 		Kind: control.KindQueue, Noun: "queues", Create: "create queue NAME",
 		ApplyOrder: 20, Placed: true, HasSetter: true,
