@@ -27,6 +27,10 @@ func (s *resourceRoutes) mayChange(c *httpapi.Call, m control.Mutation) error {
 			keeps = state.KeepsDefaultRoute(m.Name, m.Queue)
 			before, _ = state.Queue(m.Name)
 		})
+		if pool := m.Queue.Pool; pool != "" && pool != before.Spec.Pool && c.May(httpapi.QueueAdmin, pool) != nil {
+			return httpapi.NotAllowed("spec.pool needs the permission admin on the name %s; leave it out, and defaults "+
+				"decide", httpapi.Quoted(pool))
+		}
 		// The node restores the route in that field when a policy ends. Its names are relative to the virtual host.
 		moves := routing.PrefixIn(m.Name, m.Queue.VirtualHost) != routing.PrefixIn(m.Name, before.Spec.VirtualHost)
 		changes := m.Queue.Policies != "" && (m.Queue.Policies != before.Spec.Policies || moves)

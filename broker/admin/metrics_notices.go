@@ -1,6 +1,8 @@
 package admin
 
 import (
+	"strings"
+
 	"weida/broker/api/status"
 	"weida/internal/lists"
 )
@@ -21,7 +23,7 @@ func emitFirstNotices(e emit, sent map[string]int, l *status.Live) {
 	for _, reason := range noticeReasons(l) {
 		if sent[reason] < noticedQueuesMax {
 			sent[reason]++
-			name := status.NoticesOf(l)[0].Object[len(status.QueueGroup("")):]
+			_, name, _ := strings.Cut(status.NoticesOf(l)[0].Object, "/")
 			e.put("weida_notice", 1, name, reason)
 		}
 	}

@@ -235,6 +235,9 @@ func eachOf(n Node, ops *Operations) func(emit) {
 				emitDelays(e, n, q)
 				continue
 			}
+			if q.Spec.IsPool {
+				continue
+			}
 			e.put("weida_queue_phase", 1, q.Metadata.Name, string(q.Status.Phase))
 			if l, ok := n.Live(q.Metadata.UID); ok {
 				emitQueue(e, q, l)

@@ -52,7 +52,7 @@ func (o *Operations) Counters() status.Counters {
 	}
 	out.Damaged, out.SetAside = o.cluster.Replicas.Damage.Counts()
 	out.LastDataLoss = o.cluster.Replicas.LossTimes.Latest(o.hasOpenLoss)
-	for _, q := range o.cluster.Queues.Unsorted() {
+	for _, q := range o.cluster.Queues.Groups() {
 		if r := q.Group().Status().Replication; r != nil && r.Recovering != nil {
 			out.Recovering++
 		}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"weida/broker/api/status"
+	"weida/broker/cluster"
 	"weida/broker/cluster/dormant"
 	"weida/broker/control"
 	"weida/broker/nodecall"
@@ -28,6 +29,9 @@ func (o *Operations) Live(uid uint64) (status.Live, bool) {
 }
 
 func (o *Operations) liveOfQueue(k *control.Queue) (status.Live, bool) {
+	if !k.HasGroup() {
+		return o.pooledLive(k, true)
+	}
 	q, summary := o.cluster.ReplicaOf(k)
 	if q != nil {
 		raft := q.Group().Status()
@@ -59,33 +63,28 @@ func (o *Operations) leaderLive(q *engine.Queue, raft *raftstore.Status) (status
 
 // LiveOf returns the state of an open replica, without its notices.
 func (o *Operations) LiveOf(q *engine.Queue, raft *raftstore.Status) status.Live {
-	live := status.Live{
-		Leader: o.c.Name, Term: uint64(raft.Marks.Term), DiskBytes: uint64(raft.Store.PhysicalBytes),
-		Consumers: q.Stats().Consumers, OldestAgeSeconds: q.OldestAge().Seconds(),
-		OldestReadyAgeSeconds: q.OldestReadyAge().Seconds(),
+	live, isPool := o.cluster.Queues.HeldIn(q)
+	if !isPool {
+		live = cluster.CountsOf(q)
 	}
+	o.addGroupState(&live, raft)
 	now := q.Time()
 	q.Read(func(s *queue.State) {
-		keys := s.Keys(now)
-		live.Keys, live.Repeats, live.KeyWindowSeconds = keys.Remembered, keys.Repeats, float64(keys.Window)/1000
-		k := s.Counts()
-		live.StalledSeconds = o.activity.Stalled(uint64(q.ID()), activityCounts(k)).Seconds()
-		live.In, live.Ready, live.Unsettled = k.In, k.Ready, k.Unsettled
-		live.Accepted, live.Rejected, live.Purged = k.Accepted, k.Rejected, k.Purged
-		live.Released, live.Bytes = k.Released, k.Bytes-queue.MessageCost*k.Present()
-		live.Delayed, live.Dead, live.TimedOut, live.Dropped = k.Delayed, k.Dead, k.TimedOut, k.Dropped
-		live.DeadLettered, live.Redriven, live.Expired, live.Exhausted = k.DeadLettered, k.Redriven, k.Expired, k.Exhausted
-		live.Subscriptions, live.Producers = s.Subscriptions(), s.Producers()
-		live.Blocked, live.MessageGroups = k.Blocked, s.MessageGroups()
-		live.Consumers += s.BusyPolls()
-		live.RaisedTTL = s.OutlivesPublishTTL()
-		live.DataLoss, live.Streamed, live.Pause = dataLossOf(s), k.Streamed, pauseOf(s, now)
+		live.StalledSeconds = o.activity.Stalled(uint64(q.ID()), activityCounts(s.Counts())).Seconds()
+		live.Pause = pauseOf(s, now)
 	})
+	live.DeadLetterTrouble, live.History = q.MoveTrouble(), o.historyOf(q)
+	return live
+}
+
+// addGroupState adds what the group of a queue knows.
+func (o *Operations) addGroupState(live *status.Live, raft *raftstore.Status) {
+	live.Leader = o.c.Name
+	live.Term = uint64(raft.Marks.Term)
+	live.DiskBytes = uint64(raft.Store.PhysicalBytes)
 	if raft.ReadOnly != nil {
 		live.Trouble = raft.ReadOnly.Error()
 	}
-	live.DeadLetterTrouble, live.History = q.MoveTrouble(), o.historyOf(q)
-	return live
 }
 
 // allGroups is no group's id. It selects every group.
@@ -95,16 +94,30 @@ const allGroups = 0
 func (o *Operations) Local() status.Facts { return o.briefFacts(o.replicas()) }
 
 func (o *Operations) briefFacts(list replicaList) status.Facts {
-	f := o.factsAbout(allGroups, list.singles)
+	f := o.listedFacts(list)
 	f.Dormant = list.dormant.Replicas()
+	return f
+}
+
+// listedFacts reports on the queues of a list that are not dormant.
+func (o *Operations) listedFacts(list replicaList) status.Facts {
+	f := o.factsAbout(allGroups, list.singles)
+	f.Pooled = o.pooledFacts(list, !list.isPart)
 	return f
 }
 
 // LocalInFull implements Node.
 func (o *Operations) LocalInFull() status.Facts { return o.facts(allGroups) }
 
-// facts reports in full on the control group, and on one other group or allGroups.
-func (o *Operations) facts(group uint64) status.Facts { return o.factsAbout(group, o.queuesOf(group)) }
+// facts reports in full on the control group, and on one other group or allGroups. For the uid of a pooled queue, it
+// reports on that queue and its pool.
+func (o *Operations) facts(group uint64) status.Facts {
+	f := o.factsAbout(group, o.queuesOf(group))
+	if k, exists := o.registry.QueueOf(group); exists && !k.HasGroup() {
+		f.Pooled = o.pooledFacts(replicaList{pooled: []*control.Queue{&k}, noticed: map[uint64]bool{group: true}}, false)
+	}
+	return f
+}
 
 // factsAbout is facts with the queues that it covers.
 func (o *Operations) factsAbout(group uint64, records []*control.Queue) status.Facts {
@@ -166,12 +179,14 @@ func (o *Operations) GroupOf(q *engine.Queue) status.Group {
 	}
 	g := status.GroupOf(raft, q.Name(), raftstore.TickEvery)
 	g.Tail = &status.Tail{Term: uint64(raft.LastTerm), Messages: counts.Present(), NextOffset: counts.In}
+	if held, isPool := o.cluster.Queues.HeldIn(q); isPool {
+		g.Tail.Messages = held.Present()
+	}
 	if ref := raft.Damage.Shared; ref != (raftstore.BodyRef{}) {
-		q.Read(func(s *queue.State) {
-			if offset, found := s.OffsetOf(queue.Ref{Term: uint64(ref.Term), Seq: ref.Seq}); found {
-				g.Damage.Offset = &offset
-			}
-		})
+		if holder, offset := o.cluster.Queues.HolderOf(q, ref); holder != nil {
+			g.Damage.Offset = &offset
+			g.Damage.Queue = holder.Name()
+		}
 	}
 	if live, ok := o.leaderLive(q, &raft); ok {
 		g.Live = &live
@@ -188,16 +203,20 @@ func (o *Operations) queuesOf(group uint64) (records []*control.Queue) {
 	if group == allGroups {
 		all := o.registry.Copy().Queues
 		for i := range all {
-			records = append(records, &all[i])
+			if all[i].HasGroup() {
+				records = append(records, &all[i])
+			}
 		}
 		return records
 	}
-	k, ok := o.registry.QueueOf(group)
+	var k control.Queue
+	var ok bool
+	o.registry.Read(func(s *control.State) { k, ok = s.GroupOf(group) })
 	if !ok {
 		return nil
 	}
-	if o.cluster.Dormant(group) == nil {
-		o.cluster.Hasten(group)
+	if o.cluster.Dormant(k.Metadata.UID) == nil {
+		o.cluster.Hasten(k.Metadata.UID)
 	}
 	return []*control.Queue{&k}
 }
@@ -246,7 +265,7 @@ var readBriefFacts = nodecall.Declare(&calls, "briefFacts",
 		if len(r.UIDs) > 0 {
 			list = list.only(r.UIDs)
 		}
-		return briefReply{new(o.factsAbout(allGroups, list.singles)), list.dormant.Reply(r.Digests, o.c.Closer.Links())}, nil
+		return briefReply{new(o.listedFacts(list)), list.dormant.Reply(r.Digests, o.c.Closer.Links())}, nil
 	})
 
 // GroupFacts implements Node.

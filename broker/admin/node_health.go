@@ -54,10 +54,11 @@ func (o *Operations) Health() status.Health {
 	h := o.OwnHealth()
 	for _, k := range o.replicas().singles {
 		if what := o.queueProblem(k); what != "" {
+			object := strings.Replace(status.QueueGroup(k.Metadata.Name), "/", " ", 1) // queue NAME, or pool NAME
 			h.Queues = append(h.Queues, status.Problem{
-				Object: "queue " + k.Metadata.Name, What: what,
+				Object: object, What: what,
 				Effect: "it takes no messages; confirmed messages stay if the disk keeps its data; other queues keep serving",
-				Remedy: "`weida describe queue " + k.Metadata.Name + "` and the node's log say more",
+				Remedy: "`weida describe " + object + "` and the node's log say more",
 			})
 		}
 	}
@@ -80,7 +81,7 @@ func (o *Operations) Waiting() status.Facts {
 		}
 	}
 	add(o.registry.Group().Status(), "")
-	for _, q := range o.cluster.Queues.Unsorted() {
+	for _, q := range o.cluster.Queues.Groups() {
 		add(q.Group().Status(), q.Name())
 	}
 	slices.SortFunc(f.Groups, func(a, b status.Group) int { return strings.Compare(a.Queue, b.Queue) })
@@ -92,7 +93,7 @@ func (o *Operations) cutOff() bool {
 	if !leaderless(new(o.registry.Group().Status())) {
 		return false
 	}
-	replicated := slices.DeleteFunc(o.cluster.Queues.Unsorted(), func(q *engine.Queue) bool {
+	replicated := slices.DeleteFunc(o.cluster.Queues.Groups(), func(q *engine.Queue) bool {
 		return !q.Replicated()
 	})
 	led := func(q *engine.Queue) bool { return !leaderless(new(q.Group().Status())) }

@@ -39,7 +39,7 @@ func (o *observer) cluster(ctx context.Context) *status.Cluster {
 }
 
 func (o *observer) addOthers(ctx context.Context, k *status.Cluster) *status.Cluster {
-	inFull := len(k.Registry.Queues)
+	inFull := len(k.Registry.Queues) - lists.Sum(k.Registry.Pools, func(p control.Pool) int { return p.Status.Queues })
 	inFull -= lists.Sum(k.Facts[0].Dormant, func(part []status.DormantReplica) int { return len(part) })
 	ctx, cancel := context.WithTimeout(ctx, factsTimeout+time.Duration(max(inFull, 0))*factsTimePerQueue)
 	defer cancel()
@@ -101,10 +101,15 @@ func (o *observer) pagePresenter(ctx context.Context, reg status.Registry, page 
 	}
 	ctx, cancel := context.WithTimeout(ctx, factsTimeout+time.Duration(len(page))*factsTimePerQueue)
 	defer cancel()
-	facts := o.node.QueueFacts(ctx, lists.Map(page, func(q control.Queue) uint64 { return q.Metadata.UID }))
+	reg = reg.Only(page)
+	facts := o.node.QueueFacts(ctx, lists.Map(reg.Queues, func(q control.Queue) uint64 { return q.Metadata.UID }))
 	o.stalls.Recall(&facts[0])
-	reg.Queues = page
 	return o.localPresenter().WithCluster(clusterOf(reg, facts))
+}
+
+// poolPresenter is presenter for the pools. It asks the nodes about no queue.
+func (o *observer) poolPresenter(ctx context.Context, reg status.Registry) *status.Presenter {
+	return o.pagePresenter(ctx, reg, lists.Filter(reg.Queues, func(q control.Queue) bool { return q.Spec.IsPool }))
 }
 
 // queuePresenter is presenter for the queue reg.Queues[i]. It asks the nodes about no other queue.
@@ -117,8 +122,7 @@ func (o *observer) queuePresenter(ctx context.Context, reg status.Registry, i in
 
 // clusterOfQueue returns a cluster that has only the queue reg.Queues[i], with the facts of all nodes.
 func (o *observer) clusterOfQueue(ctx context.Context, reg status.Registry, i int) *status.Cluster {
-	reg.Queues = reg.Queues[i : i+1]
-	return clusterOf(reg, o.groupFacts(ctx, reg.Queues[0].Metadata.UID))
+	return clusterOf(reg.Only(reg.Queues[i:i+1]), o.groupFacts(ctx, reg.Queues[i].Metadata.UID))
 }
 
 // clusterOfGroup is clusterOfQueue for the name of a group. It has no queue if the group is not that of a queue.
@@ -156,7 +160,7 @@ func (o *observer) uidOfQueue(c *httpapi.Call, name string) (uint64, error) {
 }
 
 func uidOf(reg *status.Registry, queue string) (uint64, error) {
-	if i, found := queues.find(reg, queue); found {
+	if i, found := queues.find(reg, queue); found && !reg.Queues[i].Spec.IsPool {
 		return reg.Queues[i].Metadata.UID, nil
 	}
 	return 0, queues.notFound(queue)

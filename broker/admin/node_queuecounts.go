@@ -59,6 +59,7 @@ var countLed = nodecall.Declare(&calls, "ledCounts",
 				list = append(list, dormantCounts(k.Metadata.UID, &live))
 			}
 		}
+		list = append(list, o.pooledCounts(replicas, links.Reached)...)
 		_, others := replicas.dormant.Split(known.Digests)
 		for _, part := range others {
 			for _, r := range part.Replicas {
@@ -120,6 +121,10 @@ func polledCounts(q *engine.Queue, k *control.Queue, reached []uint64) (_ status
 	if l.Local == nil || !q.Ready() || q.Replicated() && !hasMajority(k.Status.Placement, reached) {
 		return status.QueueCounts{}, false
 	}
+	return countsOf(q, k, l), true
+}
+
+func countsOf(q *engine.Queue, k *control.Queue, l engine.Leadership) status.QueueCounts {
 	report, consumers, n := q.Traffic(), q.Consumers(), q.Counts()
 	counts := status.QueueCounts{
 		UID: k.Metadata.UID, Term: uint64(l.Term), Ready: n.Ready, Unsettled: n.Unsettled, Consumers: consumers,
@@ -140,7 +145,7 @@ func polledCounts(q *engine.Queue, k *control.Queue, reached []uint64) (_ status
 			}
 		}
 	}
-	return counts, true
+	return counts
 }
 
 func earlierCounts(f traffic.Figures) *status.QueueCounts {

@@ -18,7 +18,11 @@ type replicaList struct {
 	dormant dormant.Parts
 	// singles are the queues that are not in dormant, and those that are in noticed.
 	singles []*control.Queue
-	noticed map[uint64]bool // the uids of the queues that do not get what their defaults ask for
+	pooled  []*control.Queue // have no replicas of their own
+	noticed map[uint64]bool  // the uids of the queues that do not get what their defaults ask for
+
+	registry status.Registry
+	isPart   bool // it has only some queues
 }
 
 // replicaLists keeps what the next list can use again. It keeps no copy of the registry alive.
@@ -28,6 +32,7 @@ type replicaLists struct {
 	version uint64 // of the registry
 	cursor  dormant.Cursor
 	singles []int // indexes in the registry
+	pooled  []int // likewise
 	noticed map[uint64]bool
 }
 
@@ -45,24 +50,34 @@ func (o *Operations) replicas() replicaList {
 		l.version = reg.Version
 		l.cursor = parts.Cursor
 		l.singles = l.singles[:0]
+		l.pooled = l.pooled[:0]
 		for i := range reg.Queues {
 			uid := reg.Queues[i].Metadata.UID
-			if _, r := parts.Find(uid); r == nil || l.noticed[uid] {
+			if !reg.Queues[i].HasGroup() {
+				l.pooled = append(l.pooled, i)
+			} else if _, r := parts.Find(uid); r == nil || l.noticed[uid] {
 				l.singles = append(l.singles, i)
 			}
 		}
 	}
-	return replicaList{parts, lists.Map(l.singles, func(i int) *control.Queue { return &reg.Queues[i] }), l.noticed}
+	record := func(i int) *control.Queue { return &reg.Queues[i] }
+	return replicaList{
+		dormant: parts, singles: lists.Map(l.singles, record), pooled: lists.Map(l.pooled, record), noticed: l.noticed,
+		registry: reg,
+	}
 }
 
 // only returns the list for some queues.
 func (l replicaList) only(uids []uint64) replicaList {
 	sorted := slices.Sorted(slices.Values(uids))
 	l.dormant = l.dormant.Only(uids)
-	l.singles = lists.Filter(l.singles, func(k *control.Queue) bool {
+	selected := func(k *control.Queue) bool {
 		_, found := slices.BinarySearch(sorted, k.Metadata.UID)
 		return found
-	})
+	}
+	l.singles = lists.Filter(l.singles, selected)
+	l.pooled = lists.Filter(l.pooled, selected)
+	l.isPart = true
 	return l
 }
 
@@ -86,6 +101,11 @@ func (o *Operations) Served() iter.Seq2[uint64, status.Live] {
 		list, links, now := o.replicas(), o.c.Closer.SharedLinks(), o.cluster.FixedTime()
 		for _, k := range list.singles {
 			if live, ok := o.liveOfQueue(k); ok && !yield(k.Metadata.UID, live) {
+				return
+			}
+		}
+		for _, k := range list.pooled {
+			if live, ok := o.pooledLive(k, list.noticed[k.Metadata.UID]); ok && !yield(k.Metadata.UID, live) {
 				return
 			}
 		}

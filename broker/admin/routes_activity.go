@@ -36,7 +36,7 @@ func (s *overviewRoutes) activity(c *httpapi.Call) (status.Activity, error) {
 	}
 	q := status.ActivityQuery{All: who.SeesStatus()}
 	if !q.All {
-		for _, queue := range withoutDelayQueues(visible(who, s.node.Registry()).Queues) {
+		for _, queue := range listedQueues(visible(who, s.node.Registry()).Queues, false) {
 			q.Queues = append(q.Queues, queue.Metadata.UID)
 		}
 	}
@@ -76,7 +76,7 @@ func (o *Operations) recordActivity(ctx context.Context) {
 				led[uint64(q.ID())] = activityCounts(q.Counts())
 			}
 		}
-		closed := dormantActivity(parts, o.c.Closer.SharedLinks())
+		closed := o.withClosedMembers(dormantActivity(parts, o.c.Closer.SharedLinks()))
 		o.activity.Record(at, o.servingQueues(), led, closed, o.c.Latency.Histograms())
 		next := at.Round(activity.Step).Add(activity.Step)
 		if !wait.Sleep(ctx, min(next.Sub(o.commonTime()), 2*activity.Step)) {

@@ -50,7 +50,8 @@ func (o *observer) withCounts(c *httpapi.Call, pass func(harm.Facts)) error {
 	facts := harm.Facts{
 		Sees: func(end routing.End) bool { return maySeeEnd(who, end) },
 		Live: func(q *control.Queue) *status.Live {
-			if q.Status.Destroying || (q.Status.Epoch == 0 && len(q.Status.Placement) == 0) { // it has no replica
+			if q.Status.Destroying || (q.HasGroup() && q.Status.Epoch == 0 && len(q.Status.Placement) == 0) ||
+				(!q.HasGroup() && q.Status.ObservedGeneration == 0) { // it has no replica
 				return new(status.Live)
 			}
 			live := counts[q.Metadata.UID]
@@ -100,11 +101,17 @@ func (o *observer) awaitLive(c *httpapi.Call, uid uint64) *status.Live {
 func (o *observer) liveOf(c *httpapi.Call, uid uint64) (live *status.Live) {
 	ctx, cancel := context.WithTimeout(c.Context(), factsTimeout)
 	defer cancel()
+	consider := func(id uint64, l *status.Live) {
+		if id == uid && l != nil && (live == nil || l.Term > live.Term) {
+			live = l
+		}
+	}
 	for _, facts := range o.node.GroupFacts(ctx, uid) {
 		for _, g := range facts.Groups {
-			if g.ID == uid && g.Live != nil && (live == nil || g.Live.Term > live.Term) {
-				live = g.Live
-			}
+			consider(g.ID, g.Live)
+		}
+		for _, q := range facts.Pooled {
+			consider(q.UID, &q.Live)
 		}
 	}
 	return live

@@ -91,7 +91,9 @@ func (s *resourceRoutes) reportDefaults(c *httpapi.Call, m *control.Mutation, re
 	switch q := res.Queue; {
 	case res.Err != nil:
 	case m.QueueDefaults != nil:
-		s.node.ReadState(func(state *control.State) { warnings = defaultsWarnings(&m.QueueDefaults.Queue, state) })
+		s.node.ReadState(func(state *control.State) {
+			warnings = append(defaultsWarnings(&m.QueueDefaults.Queue, state), missingPools(m.QueueDefaults, state)...)
+		})
 	case m.Defaults != nil && q != nil:
 		if mustBeNew(m) && q.Spec.Replicas > 1 {
 			warnings = nil // the only warning about a new queue is that it has one replica
@@ -132,6 +134,15 @@ func defaultsWarnings(v *control.DefaultValues, state *control.State) (warnings 
 	case ok && target.Spec.Replicas < replicas:
 		warnings = append(warnings, fmt.Sprintf("queues with %d replicas also keep their dead letters while %q has fewer",
 			replicas, p.DeadLetterQueue))
+	}
+	return warnings
+}
+
+func missingPools(d *control.QueueDefaultsSpec, state *control.State) (warnings []string) {
+	for _, name := range d.Pools {
+		if _, exists := state.Pool(name); !exists {
+			warnings = append(warnings, fmt.Sprintf("the pool %q does not exist; no queue joins it until it does", name))
+		}
 	}
 	return warnings
 }

@@ -59,12 +59,14 @@ func (o *observer) refuseDelayQueueDeletion(m *control.Mutation) error {
 	return nil
 }
 
-// withoutDelayQueues returns a list without the queues of delayed exchanges. It does not change the list.
-func withoutDelayQueues(list []control.Queue) []control.Queue {
-	if !slices.ContainsFunc(list, isDelayQueue) {
+// listedQueues returns a list without the records of pools, and without the queues of delayed exchanges unless delays
+// is set. It does not change the list.
+func listedQueues(list []control.Queue, delays bool) []control.Queue {
+	hidden := func(q control.Queue) bool { return q.Spec.IsPool || (q.Spec.Delays && !delays) }
+	if !slices.ContainsFunc(list, hidden) {
 		return list
 	}
-	return slices.DeleteFunc(slices.Clone(list), isDelayQueue)
+	return slices.DeleteFunc(slices.Clone(list), hidden)
 }
 
 // withDelayQueues makes the kind of exchanges show the state of their queues, and returns it.

@@ -3,7 +3,6 @@ package admin
 import (
 	"cmp"
 	"net/http"
-	"slices"
 	"time"
 
 	"weida/broker/admin/httpapi"
@@ -11,6 +10,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/broker/wire/routing"
+	"weida/internal/lists"
 )
 
 const keyWindowPath = "/v1/exchanges/{name}/key-window"
@@ -38,11 +38,11 @@ func (s *resourceRoutes) keyWindow(c *httpapi.Call) (a status.KeyWindow, err err
 	if err != nil {
 		return a, err
 	}
-	reg := s.node.RegistryOfName(c.Name)
-	reg.Queues = s.queuesOf(reached)
-	presenter := s.pagePresenter(c.Context(), reg, reg.Queues)
-	for i := range reg.Queues {
-		q := &reg.Queues[i]
+	reg := s.node.Registry()
+	found := lists.Filter(reg.Queues, func(q control.Queue) bool { return reached[q.Metadata.UID] })
+	presenter := s.pagePresenter(c.Context(), reg, found)
+	for i := range found {
+		q := &found[i]
 		live := presenter.Queue(q).Live
 		if live == nil {
 			return a, httpapi.Refuse(http.StatusServiceUnavailable, wire.NotReady,
@@ -59,19 +59,6 @@ func (s *resourceRoutes) keyWindow(c *httpapi.Call) (a status.KeyWindow, err err
 		}
 	}
 	return a, nil
-}
-
-// queuesOf returns the queues with some uids, in order of name.
-func (s *resourceRoutes) queuesOf(uids map[uint64]bool) (list []control.Queue) {
-	s.node.ReadState(func(state *control.State) {
-		for uid := range uids {
-			if q, exists := state.QueueOf(uid); exists {
-				list = append(list, q)
-			}
-		}
-	})
-	slices.SortFunc(list, func(a, b control.Queue) int { return cmp.Compare(a.Metadata.Name, b.Metadata.Name) })
-	return list
 }
 
 // reachedQueues returns the uids of the queues that any of the routing keys reaches. It holds the registry for only

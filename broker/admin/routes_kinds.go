@@ -14,13 +14,19 @@ import (
 )
 
 // servedKinds has every row of kinds.All, in the order of the OpenAPI description.
-var servedKinds = []*kind{queues, connectors, clients, nodes, exchanges, queueDefaults, quotas, issuers, definitions}
+var servedKinds = []*kind{
+	queues, connectors, clients, nodes, exchanges, queueDefaults, quotas, issuers, definitions, pools,
+}
 
 var (
 	queues = newKind[control.QueueSpec](control.KindQueue,
 		func(r *status.Registry) []control.Queue { return r.Queues },
 		func(q *control.Queue) *control.Metadata { return &q.Metadata },
 		func(p *status.Presenter, q *control.Queue, _ answerOf) *status.Queue { return p.Queue(q) })
+	pools = newKind[control.PoolSpec](control.KindPool,
+		func(r *status.Registry) []control.Pool { return r.Pools },
+		func(p *control.Pool) *control.Metadata { return &p.Metadata },
+		func(s *status.Presenter, p *control.Pool, _ answerOf) *status.Pool { return s.Pool(p) })
 	connectors = newKind[control.ConnectorSpec](control.KindConnector,
 		func(r *status.Registry) []control.Connector { return r.Connectors },
 		func(c *control.Connector) *control.Metadata { return &c.Metadata },

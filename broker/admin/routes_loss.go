@@ -46,19 +46,6 @@ func (s *queueRoutes) acknowledgeLoss(c *httpapi.Call) (a status.AcknowledgedLos
 	return a, nil
 }
 
-// dataLossOf returns the data-loss events of a queue, or nil if it has had none.
-func dataLossOf(s *queue.State) *status.DataLoss {
-	count, latest := s.Losses()
-	if count == 0 {
-		return nil
-	}
-	d := &status.DataLoss{Count: count, Acknowledged: s.AcknowledgedLosses()}
-	for _, l := range latest {
-		d.Events = append(d.Events, status.LossEvent(l))
-	}
-	return d
-}
-
 // hasOpenLoss reports whether this node's replica of a queue has a data-loss event that is not acknowledged.
 func (o *Operations) hasOpenLoss(uid uint64) (open bool) {
 	if q := o.cluster.Queue(uid); q != nil {
@@ -86,7 +73,7 @@ func (l ledQueue) acknowledgeLoss(ctx context.Context, r lossRequest) (before *s
 	if err := l.ConfirmLeadership(ctx); err != nil {
 		return nil, err
 	}
-	l.Queue.Read(func(s *queue.State) { before = dataLossOf(s) })
+	l.Queue.Read(func(s *queue.State) { before = cluster.DataLossOf(s) })
 	if before == nil || r.DryRun {
 		return before, nil
 	}

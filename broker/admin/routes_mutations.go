@@ -277,6 +277,14 @@ type answerOf struct {
 // result returns the resource after a mutation, even a refused one, or nil if there is none.
 func (s *resourceRoutes) result(res *control.Result, how answerOf) (view any, meta *control.Metadata) {
 	switch {
+	case res.Pool != nil:
+		p := s.localPresenter().Pool(res.Pool)
+		p.Changed = how.changed
+		p.DryRun = how.dry
+		if res.Err == nil {
+			p.Warnings = append(status.PlacementWarnings(res.Queue, s.node.Nodes()), how.warnings...)
+		}
+		return p, &res.Pool.Metadata
 	case res.Queue != nil:
 		q := s.localPresenter().Queue(res.Queue)
 		q.Changed, q.DryRun = how.changed, how.dry

@@ -46,6 +46,11 @@ func (s *resourceRoutes) judgeMutation(c *httpapi.Call, m control.Mutation, dry 
 			return j, err
 		}
 	}
+	if m.Pool != nil {
+		if notice, err = s.resolvePool(c, &j.Mutation, dry); err != nil {
+			return j, err
+		}
+	}
 	complete := s.withPolicies(j.Mutation)
 	complete.At = time.Now().UnixMilli()
 	if mustBeNew(&m) && m.Verb == control.Apply {
@@ -96,6 +101,10 @@ func timed(m control.Mutation) control.Mutation {
 		m.Queue = new(*m.Queue)
 		m.Queue.Replicas = control.ReplicasMax // the pins are checked once the replicas are resolved
 	}
+	if m.Pool != nil && m.Pool.Replicas == 0 {
+		m.Pool = new(*m.Pool)
+		m.Pool.Replicas = control.ReplicasMax
+	}
 	return m
 }
 
@@ -117,6 +126,21 @@ func (s *resourceRoutes) resolveQueue(c *httpapi.Call, m *control.Mutation, dry 
 		if m.Verb == control.Apply && m.Expected == nil && !isInProcess(c) && state.Version() > 0 {
 			q, _ := state.Queue(m.Name)
 			m.Expected = &q.Metadata.ResourceVersion
+		}
+	})
+	return notice, nil
+}
+
+// resolvePool is resolveQueue for a pool.
+func (s *resourceRoutes) resolvePool(c *httpapi.Call, m *control.Mutation, dry bool) (notice string, _ error) {
+	if err := s.node.AwaitNodes(c.Context()); err != nil {
+		return "", notAnswered(err)
+	}
+	s.node.ReadState(func(state *control.State) {
+		notice = state.ResolvePoolReplicas(m, m.Expected == nil && !dry)
+		if m.Verb == control.Apply && m.Expected == nil {
+			p, _ := state.Pool(m.Name)
+			m.Expected = &p.Metadata.ResourceVersion
 		}
 	})
 	return notice, nil

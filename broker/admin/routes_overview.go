@@ -80,12 +80,13 @@ func (s *overviewRoutes) overview(c *httpapi.Call) (status.Overview, error) {
 	}
 	return s.sampler.Overview(q, func() (*status.Cluster, status.Health, status.Counters) {
 		// Other requests use the sample too, so the end of this request must not make a node look unreachable.
-		return s.cluster(context.WithoutCancel(c.Context())), s.node.Health(), s.node.Counters()
+		ctx := context.WithoutCancel(c.Context())
+		return s.addPooledCounts(ctx, s.cluster(ctx)), s.node.Health(), s.node.Counters()
 	}), nil
 }
 
 func (o *observer) queueOverview(c *httpapi.Call) (status.QueueOverview, error) {
-	reg := o.node.Registry()
+	reg := o.node.RegistryOfName(c.Name)
 	i, ok := queues.find(&reg, c.Name)
 	if !ok {
 		return status.QueueOverview{}, queues.notFound(c.Name)

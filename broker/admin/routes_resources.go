@@ -187,8 +187,8 @@ func (s *resourceRoutes) all(w http.ResponseWriter, c *httpapi.Call, k *kind) er
 		reg.Queues = whole.Queues
 	} else if err := refuseIncomplete(c, k, reg.Queues); err != nil {
 		return err
-	} else if !delays {
-		reg.Queues = withoutDelayQueues(reg.Queues)
+	} else if k == queues {
+		reg.Queues = listedQueues(reg.Queues, delays)
 	}
 	q := c.Query
 	from, to := 0, k.count(&reg)
@@ -215,9 +215,11 @@ func (s *resourceRoutes) all(w http.ResponseWriter, c *httpapi.Call, k *kind) er
 	} else if !local && k == exchanges {
 		seen = s.exchangePresenter(c.Context(), reg, reg.Exchanges[from:to])
 	} else if !local && k == queues {
-		seen = s.pagePresenter(c.Context(), reg, reg.Queues[from:to])
+		seen = s.pagePresenter(c.Context(), whole, reg.Queues[from:to])
+	} else if !local && k == pools {
+		seen = s.poolPresenter(c.Context(), whole)
 	} else if !local && !k.Rule {
-		seen = s.presenter(c.Context(), reg)
+		seen = s.presenter(c.Context(), whole)
 	}
 	w.Header().Set("Content-Type", "application/json")
 	b := fmt.Appendf(nil, `{"kind":"%sList","resourceVersion":%d,"items":[`, k.Kind, reg.Version)
@@ -260,6 +262,8 @@ func (s *resourceRoutes) one(w http.ResponseWriter, c *httpapi.Call, k *kind) er
 		seen = s.localPresenter()
 	case k == queues:
 		seen = s.queuePresenter(c.Context(), reg, i)
+	case k == pools:
+		seen = s.poolPresenter(c.Context(), reg)
 	default:
 		seen = s.presenter(c.Context(), reg)
 	}

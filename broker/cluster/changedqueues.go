@@ -28,6 +28,14 @@ func (j *changeJournal) add(uid uint64) {
 	j.end++
 }
 
+// skip forgets all changes, so that each reader looks at all queues.
+func (j *changeJournal) skip() {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.uids = nil
+	j.end++
+}
+
 // since returns false if the journal has forgotten some of the changes.
 func (j *changeJournal) since(cursor uint64) (uids []uint64, next uint64, complete bool) {
 	j.mu.Lock()
@@ -38,15 +46,25 @@ func (j *changeJournal) since(cursor uint64) (uids []uint64, next uint64, comple
 	return nil, j.end, false
 }
 
-// ChangedSince returns at least the open queues that have opened, applied an entry or changed their leader after a
+// QueueChanges are the queues that have changed after a cursor.
+type QueueChanges struct {
+	Open []*engine.Queue
+	UIDs []uint64 // also has the members of pools that have closed
+	All  bool     // any queue may have changed; Open then has all, and UIDs none
+	Next uint64   // the next cursor
+}
+
+// ChangedSince returns at least the queues that have opened, applied an entry or changed their leader after a
 // cursor. The first cursor is 0. A reader that keeps up thus visits no idle queue.
-func (t *Queues) ChangedSince(cursor uint64) (list []*engine.Queue, next uint64) {
+func (t *Queues) ChangedSince(cursor uint64) QueueChanges {
 	uids, next, complete := t.changes.since(cursor)
+	var list []*engine.Queue
 	if !complete {
 		list = t.Unsorted()
 	}
 	slices.Sort(uids)
-	for _, uid := range slices.Compact(uids) {
+	uids = slices.Compact(uids)
+	for _, uid := range uids {
 		if q := t.byGroup(uid); q != nil {
 			list = append(list, q)
 		}
@@ -55,5 +73,5 @@ func (t *Queues) ChangedSince(cursor uint64) (list []*engine.Queue, next uint64)
 	for _, q := range list {
 		q.OnNextChange(&add)
 	}
-	return list, next
+	return QueueChanges{list, uids, !complete, next}
 }

@@ -10,8 +10,8 @@ import (
 	"weida/broker/api/status"
 	"weida/broker/control"
 	"weida/broker/internal/datadir"
-	"weida/broker/queue"
 	"weida/broker/queue/engine"
+	"weida/broker/queue/pool"
 	"weida/internal/lists"
 	"weida/raftstore"
 )
@@ -131,6 +131,10 @@ func (r *Replicas) queueDivergence(q *engine.Queue) (status.Divergence, bool) {
 	if !differs {
 		return d, false
 	}
+	if held, isPool := r.queues.HeldIn(q); isPool { // each of its queues has other offsets
+		d.Messages = held.Present()
+		return d, true
+	}
 	counts, terms := q.Counts(), q.TermStarts()
 	d.NextOffset, d.Messages = counts.In, counts.Present()
 	if len(terms) > 0 {
@@ -202,8 +206,8 @@ func (r *Replicas) closeDiverged(q *engine.Queue, d status.Divergence) error {
 	if s == nil || s.Conflict == nil || s.Conflict.State {
 		return nil
 	}
-	if shared, ok := r.countLog(d.Group, s.Conflict.Index); ok && shared.In < d.FromOffset {
-		d.FromOffset = shared.In
+	if shared, ok := r.countLog(d.Group, s.Conflict.Index); ok && shared.NextOffset < d.FromOffset {
+		d.FromOffset = shared.NextOffset
 		return r.diverged.put(d)
 	}
 	return nil
@@ -211,10 +215,10 @@ func (r *Replicas) closeDiverged(q *engine.Queue, d status.Divergence) error {
 
 // countLog returns the counts of a closed replica after its entries before an index, or after all if that is 0. It does
 // not go back behind the snapshot.
-func (r *Replicas) countLog(group uint64, before raftstore.Index) (counts queue.Counts, ok bool) {
+func (r *Replicas) countLog(group uint64, before raftstore.Index) (counts pool.Preview, ok bool) {
 	log, err := r.store.OpenLog(raftstore.GroupID(group))
 	if err == nil {
-		counts, _, err = engine.Preview(&raftstore.LogReader{Log: log, Before: before})
+		counts, err = pool.PreviewOf(&raftstore.LogReader{Log: log, Before: before})
 		err = errors.Join(err, log.Close())
 	}
 	if err != nil {

@@ -7,6 +7,7 @@
 //   - membership and displacement notice that the node was removed, or that another process has taken its place.
 //   - linker keeps the links in line with the members, and ownAddress decides the address that the node registers.
 //   - [Replicas] opens, closes, sets aside and destroys the replicas of queues. [Queues] lists the open ones.
+//   - poolReplica runs the queues of a pool in its one replica.
 //   - reconcilerRuntime and connectorRuntime carry out the decisions of the reconciler in package control.
 //   - [Movers] moves dead letters to their dead-letter queues, and back.
 //   - owners, expirer and orphans end what is no longer used: temporary queues, producer ids and subscriptions.

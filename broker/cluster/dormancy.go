@@ -117,6 +117,9 @@ const wakeWait = nodecall.ReadTimeout * 2 / 3
 func (m *Manager) Wake(ctx context.Context, uid uint64) {
 	ctx, cancel := context.WithTimeout(ctx, wakeWait)
 	defer cancel()
+	if k, exists := m.Registry.QueueOf(uid); exists {
+		uid = m.groupOf(&k).Metadata.UID
+	}
 	if m.Queues.use(uid) != nil || !m.Closed.Ask(uid) {
 		return
 	}

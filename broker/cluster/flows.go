@@ -70,9 +70,9 @@ func flowsOf(q *engine.Queue) (f status.Flows) {
 	return f
 }
 
-// machineOf returns the state machine of a queue whose flows are counted.
-func (c *flowCounter) machineOf(q *engine.Queue) raftstore.Machine {
-	return &countedMachine{engine.NewMachine(q), func() { c.update(q) }}
+// counted returns a machine that counts the flows of its queue.
+func (c *flowCounter) counted(m *engine.Machine) *countedMachine {
+	return &countedMachine{m, func() { c.update(m.Queue()) }}
 }
 
 // countedMachine calls update after each change of its role.

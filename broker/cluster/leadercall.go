@@ -117,6 +117,7 @@ func QueueDeleted() *wire.Error {
 
 // LeaderCandidates returns the numbers of the nodes that may lead a queue, the likeliest first.
 func (m *Manager) LeaderCandidates(k *control.Queue) (nodes []uint64) {
+	k = m.groupOf(k)
 	if q := m.Queues.Of(k); q != nil {
 		if l := q.Leadership(); l.Local != nil {
 			return []uint64{m.Members.Number()}

@@ -186,7 +186,7 @@ func New(c Config) (_ *Manager, err error) {
 	m.Replicas = &Replicas{
 		self: m.self, dir: c.Dir, store: c.Store, registry: m.Registry, queues: m.Queues, alone: m.Peers == nil,
 		version: m.versions.version, observe: c.Observe, moveDue: m.Movers.due, unused: m.watchLifetime,
-		clocks: m.Clocks, cluster: m.ID(), tails: dormant.NewTails(c.Store, c.Boot),
+		clocks: m.Clocks, cluster: m.ID(), tails: dormant.NewTails(c.Store, c.Boot), served: m.Movers.orphans.queueOpened,
 		changed: func(uid uint64) {
 			m.Registry.Wake(uid)
 			m.Revocations.schedule(uid)
@@ -242,10 +242,12 @@ func (m *Manager) Open(ctx context.Context, host *raftstore.Host) error {
 	m.listReplicas()
 	m.endOpening = host.BeginOpening(nil)
 	o.Postponed = m.Closed.Postponed
-	m.Registry.SetReconciler(control.NewReconciler(&reconcilerRuntime{
+	rt := &reconcilerRuntime{
 		self: m.self, host: host, registry: m.Registry, peers: m.Peers, queues: m.Queues, replicas: m.Replicas,
 		tasks: m.tasks, jobs: &m.jobs, destroyed: make(map[uint64]uint64),
-	}, o))
+	}
+	o.Pools = rt
+	m.Registry.SetReconciler(control.NewReconciler(rt, o))
 	return nil
 }
 
@@ -337,6 +339,7 @@ func (m *Manager) Start(l *endpoint.Listener) {
 	m.tasks.run(m.watchClocks)
 	m.tasks.run(m.awaitRestore)
 	m.tasks.run(m.Quotas.Run)
+	m.tasks.run(m.closeIdleMembers)
 }
 
 // Ready is closed once the node knows that its cluster has control.MinClusterVersion. Until then it opens no queue,
@@ -361,11 +364,35 @@ func (m *Manager) queueOpened(uid uint64) {
 
 // Hasten says that a request waits for a queue. Its replica is then opened, and elects, before those of idle queues.
 func (m *Manager) Hasten(uid uint64) {
-	if q := m.Queues.use(uid); q != nil {
-		m.expedite(q)
-	} else {
-		m.Closed.Ask(uid)
+	if k, exists := m.Registry.QueueOf(uid); exists {
+		m.use(&k)
 	}
+}
+
+// use is Hasten for a record. It returns the queue's engine, or nil and whether its group is about to open.
+func (m *Manager) use(k *control.Queue) (q *engine.Queue, opening bool) {
+	uid := k.Metadata.UID
+	if p := m.Queues.poolNamed(k.Spec.Pool); !k.HasGroup() && p != nil {
+		m.expedite(p.own)
+		q, _ = p.use(uid) // the reconciler reports an error of the group
+		return q, false
+	}
+	q = m.Queues.use(uid)
+	if q == nil || !k.HasGroup() {
+		return nil, m.Closed.Ask(m.groupOf(k).Metadata.UID)
+	}
+	m.expedite(q)
+	return q, false
+}
+
+// groupOf returns the record whose group holds a queue.
+func (m *Manager) groupOf(k *control.Queue) *control.Queue {
+	if k.HasGroup() {
+		return k
+	}
+	var pool control.Queue
+	m.Registry.Read(func(s *control.State) { pool, _ = s.GroupOf(k.Metadata.UID) })
+	return &pool
 }
 
 // expedite hastens the election of a queue that has no leader. q may be nil.
@@ -497,22 +524,25 @@ func (m *Manager) readyQueue(name string) (*engine.Queue, *wire.Error) {
 	if q := m.Queues.useNamed(name); q != nil && q.Ready() {
 		return q, nil
 	}
-	detail := fmt.Sprintf("The name was %.80q", name)
 	k, ok := m.Registry.Queue(name)
 	if !ok {
-		return nil, &wire.Error{Code: wire.UnknownQueue, Detail: detail}
+		return nil, &wire.Error{Code: wire.UnknownQueue, Detail: nameDetail(name)}
 	}
-	if q := m.Queues.use(k.Metadata.UID); q != nil && markReady(q, &k) {
+	q, opening := m.use(&k)
+	if q != nil && (markReady(q, &k) || q.Ready()) {
 		return q, nil
 	}
+	detail := nameDetail(name)
 	for _, condition := range k.Status.Conditions {
 		detail = condition.Message
 	}
-	if m.Closed.Ask(k.Metadata.UID) {
+	if opening {
 		detail = "The node is opening the queue's log"
 	}
 	return nil, &wire.Error{Code: wire.NotReady, Detail: detail}
 }
+
+func nameDetail(name string) string { return fmt.Sprintf("The name was %.80q", name) }
 
 // AwaitQueue waits until a queue's spec is in effect and its replica on this node, if it has one, is ready.
 func (m *Manager) AwaitQueue(ctx context.Context, name string) error {
@@ -520,6 +550,9 @@ func (m *Manager) AwaitQueue(ctx context.Context, name string) error {
 		k, ok := s.Queue(name)
 		if !ok || k.Status.ObservedGeneration != k.Metadata.Generation {
 			return false
+		}
+		if !k.HasGroup() { // a request opens it
+			return true
 		}
 		q := m.Queues.Of(&k)
 		return m.self.replica(&k) == nil || m.Dormant(k.Metadata.UID) != nil || q != nil && (markReady(q, &k) || q.Ready())
@@ -531,7 +564,8 @@ func (m *Manager) AwaitQueue(ctx context.Context, name string) error {
 func (m *Manager) Opening(name string) <-chan struct{} {
 	changed := m.Registry.Changed()
 	k, ok := m.Registry.Queue(name)
-	if ok && m.Closed.Has(k.Metadata.UID) {
+	group := m.groupOf(&k)
+	if ok && m.Closed.Has(group.Metadata.UID) {
 		return changed
 	}
 	switch {
@@ -539,7 +573,7 @@ func (m *Manager) Opening(name string) <-chan struct{} {
 		return nil
 	case m.Peers == nil && k.Status.ObservedGeneration == 0:
 		return changed // a single node opens a new queue after it has committed it
-	case m.Peers == nil || m.self.replica(&k) == nil || m.Replicas.Diverged(&k) != nil:
+	case m.Peers == nil || m.self.replica(group) == nil || m.Replicas.Diverged(group) != nil:
 		return nil
 	}
 	return changed

@@ -16,6 +16,8 @@ type Queues struct {
 	mu     sync.RWMutex
 	byName map[string]*engine.Queue // guarded by mu; the newest queue of each name
 	byUID  map[uint64]*engine.Queue // guarded by mu
+	groups map[uint64]*engine.Queue // guarded by mu; those that are no members of pools
+	pools  map[uint64]*poolReplica  // guarded by mu; by the uid of the record
 
 	changes changeJournal
 	flows   flowCounter
@@ -29,12 +31,7 @@ func (t *Queues) Lookup(name string) *engine.Queue {
 }
 
 // Of returns the open queue of a resource, or nil. An older or newer queue of the same name does not match.
-func (t *Queues) Of(k *control.Queue) *engine.Queue {
-	if q := t.Lookup(k.Metadata.Name); q != nil && uint64(q.ID()) == k.Metadata.UID {
-		return q
-	}
-	return nil
-}
+func (t *Queues) Of(k *control.Queue) *engine.Queue { return t.byGroup(k.Metadata.UID) }
 
 // All returns the open queues, sorted by name.
 func (t *Queues) All() []*engine.Queue {
@@ -50,11 +47,18 @@ func (t *Queues) Unsorted() []*engine.Queue {
 	return slices.Collect(maps.Values(t.byName))
 }
 
-// Len counts the open queues.
+// Groups returns one open queue for each group, in no order. For a pool, that is the queue of its record.
+func (t *Queues) Groups() []*engine.Queue {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return slices.Collect(maps.Values(t.groups))
+}
+
+// Len counts the open groups.
 func (t *Queues) Len() int {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	return len(t.byName)
+	return len(t.groups)
 }
 
 // Led returns the open queues that this node serves, in no order.
@@ -63,12 +67,55 @@ func (t *Queues) Led() []*engine.Queue {
 	return slices.DeleteFunc(list, func(q *engine.Queue) bool { return q.Leadership().Local == nil })
 }
 
-// Put lists an open queue, in place of any older one of its name.
-func (t *Queues) Put(q *engine.Queue) {
+// Put lists an open queue that has a group of its own, in place of any older one of its name.
+func (t *Queues) Put(q *engine.Queue) { t.putGroup(q, nil) }
+
+// putGroup is Put. p is nil unless q is the engine of that pool's record.
+func (t *Queues) putGroup(q *engine.Queue, p *poolReplica) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	t.putLocked(q)
+	t.groups[uint64(q.ID())] = q
+	if p != nil {
+		t.pools[uint64(q.ID())] = p
+		t.changes.skip() // its members have closed while it was not listed
+	}
+}
+
+// putMember is Put for a member of a pool.
+func (t *Queues) putMember(q *engine.Queue) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.putLocked(q)
+}
+
+// pool returns the open replica of the pool with a uid, or nil.
+func (t *Queues) pool(uid uint64) *poolReplica {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return t.pools[uid]
+}
+
+// poolNamed is pool by name.
+func (t *Queues) poolNamed(name string) *poolReplica {
+	if q := t.Lookup(control.PoolRecord(name)); q != nil {
+		return t.pool(uint64(q.ID()))
+	}
+	return nil
+}
+
+func (t *Queues) allPools() []*poolReplica {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return slices.Collect(maps.Values(t.pools))
+}
+
+func (t *Queues) putLocked(q *engine.Queue) {
 	if t.byName == nil {
-		t.byName, t.byUID = make(map[string]*engine.Queue), make(map[uint64]*engine.Queue)
+		t.byName = make(map[string]*engine.Queue)
+		t.byUID = make(map[uint64]*engine.Queue)
+		t.groups = make(map[uint64]*engine.Queue)
+		t.pools = make(map[uint64]*poolReplica)
 	}
 	t.byUID[uint64(q.ID())] = q
 	t.changes.add(uint64(q.ID()))
@@ -77,7 +124,7 @@ func (t *Queues) Put(q *engine.Queue) {
 	}
 }
 
-// byGroup returns the open queue of a group, or nil.
+// byGroup returns the open queue with a uid, or nil.
 func (t *Queues) byGroup(group uint64) *engine.Queue {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
@@ -90,6 +137,10 @@ func (t *Queues) close(q *engine.Queue) {
 		return
 	}
 	t.stop(q)
+	t.remove(q)
+}
+
+func (t *Queues) remove(q *engine.Queue) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.removeLocked(q)
@@ -111,11 +162,18 @@ func (t *Queues) use(group uint64) *engine.Queue {
 	return used(t.byUID[group])
 }
 
-// useNamed is use by name.
+// useNamed is use by name. It does not find the record of a pool, or a member that this node does not lead.
 func (t *Queues) useNamed(name string) *engine.Queue {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	return used(t.byName[name])
+	q := t.byName[name]
+	if q == nil {
+		return nil
+	}
+	if uid := uint64(q.ID()); t.pools[uid] != nil || (t.groups[uid] == nil && q.Leadership().Local == nil) {
+		return nil
+	}
+	return used(q)
 }
 
 func used(q *engine.Queue) *engine.Queue {
@@ -143,6 +201,8 @@ func (t *Queues) removeLocked(q *engine.Queue) {
 	}
 	if uid := uint64(q.ID()); t.byUID[uid] == q {
 		delete(t.byUID, uid)
+		delete(t.groups, uid)
+		delete(t.pools, uid)
 	}
 }
 

@@ -17,7 +17,7 @@ var reportSizes = nodecall.Declare(&calls, "quotaSizes",
 
 // sampleSizes implements quota.Options.Sample. It wakes no queue.
 func (m *Manager) sampleSizes(since quota.Position, covered func(string) bool) (sizes []quota.Size, _ quota.Position) {
-	open, nextOpen := m.Queues.ChangedSince(since.Open)
+	changed := m.Queues.ChangedSince(since.Open)
 	closed := m.DormantSet.Since(dormant.Cursor(since.Dormant)) // second, for a replica that closes meanwhile
 	for _, c := range closed.List {
 		if s := c.Summary; m.Dormant(s.Group.ID) == s && covered(s.Group.Queue) {
@@ -26,20 +26,31 @@ func (m *Manager) sampleSizes(since quota.Position, covered func(string) bool) (
 			sizes = append(sizes, size)
 		}
 	}
-	for _, q := range open {
-		if l := q.Leadership(); (l.Local != nil || l.Leader.Node == 0) && covered(q.Name()) {
+	for _, p := range m.Queues.allPools() {
+		sizes = append(sizes, p.closedSizes(changed.UIDs, changed.All, covered)...)
+	}
+	for _, q := range changed.Open {
+		if l := q.Leadership(); reportsSize(l) && covered(q.Name()) {
 			sizes = append(sizes, SizeOf(q, l))
 		}
 	}
-	return sizes, quota.Position{Open: nextOpen, Dormant: uint64(closed.Next)}
+	return sizes, quota.Position{Open: changed.Next, Dormant: uint64(closed.Next)}
+}
+
+// reportsSize reports whether a replica leads, or knows no leader that could report in its place.
+func reportsSize(l engine.Leadership) bool { return l.Local != nil || l.Leader.Node == 0 }
+
+// sizeTerm returns quota.Size.Term.
+func sizeTerm(l engine.Leadership) uint64 {
+	if l.Local == nil {
+		return 0
+	}
+	return max(uint64(l.Term), 1)
 }
 
 // SizeOf returns what an open replica counts towards its quotas.
 func SizeOf(q *engine.Queue, l engine.Leadership) quota.Size {
-	size := quota.Size{UID: uint64(q.ID())}
-	if l.Local != nil {
-		size.Term = max(uint64(l.Term), 1)
-	}
+	size := quota.Size{UID: uint64(q.ID()), Term: sizeTerm(l)}
 	q.Read(func(s *queue.State) {
 		counts := s.Counts()
 		size.Bytes, size.Cuts = int64(s.StoredBytes()), s.CutsAsItTakes()

@@ -153,7 +153,7 @@ func ownerRecovery(
 		Done: func(last wal.Mark, discarded uint64) {
 			loss := status.LossOfAll
 			if row.Made {
-				loss = status.LossAfter(next(), discarded)
+				loss = status.LossAfter(k, next(), discarded)
 			}
 			dir.Log.Warn("queue recovered", "queue", k.Metadata.Name, "term", uint64(last.Term), "index", uint64(last.Index),
 				"mayBeLost", loss)

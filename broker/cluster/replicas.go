@@ -39,6 +39,7 @@ type Replicas struct {
 	moveDue  func(*engine.Queue)
 	unused   func(*engine.Queue)
 	changed  func(uid uint64)
+	served   func(uid uint64) // a member of a pool has begun to lead
 
 	exclusiveLost atomic.Pointer[func(string, control.Exclusive, uint64)]
 
@@ -99,37 +100,64 @@ func (r *Replicas) open(k *control.Queue, row *control.Replica, past *engine.Pas
 	if q := r.queues.Of(k); q != nil {
 		return q, nil
 	}
-	q, err := r.openLog(k, row, past, summary)
+	q, p, err := r.openLog(k, row, past, summary)
 	if err != nil {
 		return nil, err
 	}
-	// Session numbers start above those of all earlier incarnations.
-	if err := q.Start(r.self.id.Incarnation << 32); err != nil {
+	if err := r.start(q); err != nil {
 		r.queues.stop(q)
 		return nil, r.classify(k, row, err)
 	}
-	r.queues.Put(q)
+	r.queues.putGroup(q, p)
 	return q, nil
 }
 
-// openLog opens a queue's group and replays its log.
+// start calls engine.Queue.Start. Session numbers start above those of all earlier incarnations.
+func (r *Replicas) start(q *engine.Queue) error { return q.Start(r.self.id.Incarnation << 32) }
+
+// optionsFor completes the options of an engine with what depends on its queue.
+func (r *Replicas) optionsFor(o engine.Options, uid uint64, name string) engine.Options {
+	o.ID = raftstore.GroupID(uid)
+	o.Name = name
+	o.Lost = r.LossTimes.recorder(uid)
+	return o
+}
+
+// newMachine returns the engine of a record, and the state machine of its group. p is nil unless that is a pool.
+func (r *Replicas) newMachine(k *control.Queue, row *control.Replica) (
+	q *engine.Queue, p *poolReplica, m raftstore.Machine,
+) {
+	shared := engine.Options{
+		Replica: row.Replica, Owned: row.Owner, Log: r.dir.Log, Clock: SystemClock{}, Changed: r.changed,
+		ClusterVersion: r.version, Observe: r.observe, MoveDue: r.moveDue, Unused: r.unused,
+		ExpiresAtOnce: properties.ExpiresAtOnce, WallClock: r.clocks.Latest, EarliestWallClock: r.clocks.Earliest,
+		FixedWallClock: r.clocks.Fixed, AwaitsClocks: r.clocks.Awaits, Restoring: r.restoring(),
+	}
+	own := r.optionsFor(shared, k.Metadata.UID, k.Metadata.Name)
+	own.Spec = k.Spec
+	if k.Spec.IsPool {
+		own.Lost = nil // its queues report each event
+	}
+	q = engine.New(own)
+	counted := r.queues.flows.counted(engine.NewMachine(q))
+	if !k.Spec.IsPool {
+		return q, nil, counted
+	}
+	p = r.newPoolReplica(counted, shared)
+	return q, p, p.Pool
+}
+
+// openLog opens a group and replays its log.
 func (r *Replicas) openLog(k *control.Queue, row *control.Replica, past *engine.Past, summary *dormant.Summary) (
-	*engine.Queue, error,
+	*engine.Queue, *poolReplica, error,
 ) {
 	if err := r.Diverged(k); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	if err := r.tails.Withdraw(k.Metadata.UID); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	q := engine.New(engine.Options{
-		Name: k.Metadata.Name, ID: raftstore.GroupID(k.Metadata.UID), Spec: k.Spec, Replica: row.Replica,
-		Owned: row.Owner, Log: r.dir.Log, Clock: SystemClock{}, Changed: r.changed,
-		ClusterVersion: r.version, Observe: r.observe, MoveDue: r.moveDue, Unused: r.unused,
-		ExpiresAtOnce: properties.ExpiresAtOnce,
-		Lost:          r.LossTimes.recorder(k.Metadata.UID), WallClock: r.clocks.Latest, EarliestWallClock: r.clocks.Earliest,
-		FixedWallClock: r.clocks.Fixed, AwaitsClocks: r.clocks.Awaits, Restoring: r.restoring(),
-	})
+	q, p, machine := r.newMachine(k, row)
 	if past != nil {
 		q.Continue(past)
 	}
@@ -142,7 +170,7 @@ func (r *Replicas) openLog(k *control.Queue, row *control.Replica, past *engine.
 	var err error
 	if row.Owner {
 		recovery := ownerRecovery(r.dir, k, row, r.cluster, func() uint64 { return q.Counts().In })
-		_, err = r.host.OpenOwner(q.ID(), r.queues.flows.machineOf(q), raftstore.OwnerOptions{
+		_, err = r.host.OpenOwner(q.ID(), machine, raftstore.OwnerOptions{
 			Create:    temporary || !row.Made && (k.Status.ObservedGeneration == 0 && !deleting || recovery != nil),
 			Temporary: temporary,
 			Dissolved: true, // the registry says that any earlier Raft group has ended
@@ -150,7 +178,10 @@ func (r *Replicas) openLog(k *control.Queue, row *control.Replica, past *engine.
 			FirstTerm: raftstore.Term(1 + r.cluster.SkippedTerms()),
 		})
 	} else {
-		err = r.openRaft(q, k, row)
+		err = r.openRaft(machine, k, row)
+	}
+	if err != nil && p != nil {
+		p.abandon()
 	}
 	if damageReason(err) == reasonCorrupt && row.Owner && summary != nil && summary.State != nil {
 		if err = r.rebuild(summary, err); err == nil {
@@ -162,9 +193,9 @@ func (r *Replicas) openLog(k *control.Queue, row *control.Replica, past *engine.
 			"changed: %w", r.dir.Group(k.Metadata.UID), err)
 	}
 	if err != nil {
-		return nil, r.classify(k, row, err)
+		return nil, nil, r.classify(k, row, err)
 	}
-	return q, nil
+	return q, p, nil
 }
 
 // rebuiltAside, plus the queue's term, takes the place of a replica's id in the name of a log that was rebuilt.
@@ -193,13 +224,13 @@ func (r *Replicas) rebuild(s *dormant.Summary, damage error) error {
 
 // openRaft opens a replica of a Raft group. A replica that is marked Made must have its log, which may be that of the
 // queue's former owner. A new one starts with the founders if it is one of them, and otherwise with no members.
-func (r *Replicas) openRaft(q *engine.Queue, k *control.Queue, row *control.Replica) error {
-	id := raftstore.ReplicaID(row.Replica)
-	exists, err := r.store.HasLog(q.ID())
+func (r *Replicas) openRaft(m raftstore.Machine, k *control.Queue, row *control.Replica) error {
+	group, id := raftstore.GroupID(k.Metadata.UID), raftstore.ReplicaID(row.Replica)
+	exists, err := r.store.HasLog(group)
 	if err != nil {
 		return err
 	}
-	if !exists && (row.Made || r.begun.has(q.ID(), id, r.newestReplica())) {
+	if !exists && (row.Made || r.begun.has(group, id, r.newestReplica())) {
 		return raftstore.ErrNoSuchGroup
 	}
 	o := raftstore.ReplicaOptions{Self: id, Genesis: engine.GenesisOf(k, row), Preferred: engine.PreferredOf(k)}
@@ -210,9 +241,9 @@ func (r *Replicas) openRaft(q *engine.Queue, k *control.Queue, row *control.Repl
 		o.Genesis = nil
 	}
 	if !row.Made {
-		o.Stored = func() error { return r.begun.add(q.ID(), id, r.registered) }
+		o.Stored = func() error { return r.begun.add(group, id, r.registered) }
 	}
-	_, err = r.host.OpenReplica(q.ID(), r.queues.flows.machineOf(q), o)
+	_, err = r.host.OpenReplica(group, m, o)
 	return err
 }
 

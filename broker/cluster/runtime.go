@@ -35,8 +35,10 @@ type reconcilerRuntime struct {
 
 // Ensure implements control.NodeRuntime.
 func (rt *reconcilerRuntime) Ensure(k control.Queue) (bool, error) {
-	uid, deleting := k.Metadata.UID, k.Metadata.DeletionTimestamp != 0
-	row := rt.self.replica(&k)
+	if !k.HasGroup() {
+		return rt.ensurePooled(&k)
+	}
+	uid, row := k.Metadata.UID, rt.self.replica(&k)
 	if row == nil {
 		return false, errors.New("no replica of the queue is placed on this node and disk")
 	}
@@ -57,11 +59,17 @@ func (rt *reconcilerRuntime) Ensure(k control.Queue) (bool, error) {
 			return rt.open(ctx, &k, row, q.Past())
 		})
 	}
-	if configure, adopted := q.SetSpec(k.Spec, deleting); !adopted {
+	return rt.adopt(q, &k)
+}
+
+// adopt brings an open queue in line with its record.
+func (rt *reconcilerRuntime) adopt(q *engine.Queue, k *control.Queue) (bool, error) {
+	if configure, adopted := q.SetSpec(k.Spec, k.Metadata.DeletionTimestamp != 0); !adopted {
 		configure.Spares = configure.TTLByPublish && q.Policy().SparesPresent && k.HasDefaultTTL()
-		return false, rt.jobs.start(uid, func(ctx context.Context) error { return rt.configure(ctx, q, &k, configure) })
+		job := func(ctx context.Context) error { return rt.configure(ctx, q, k, configure) }
+		return false, rt.jobs.start(k.Metadata.UID, job)
 	}
-	markReady(q, &k)
+	markReady(q, k)
 	return true, nil
 }
 
@@ -171,6 +179,9 @@ func (rt *reconcilerRuntime) Group(k control.Queue) (control.Group, error) {
 	q := rt.queues.Of(&k)
 	if q == nil {
 		return control.Group{}, errNotOpen
+	}
+	if !k.HasGroup() { // the pool's record reports the troubles of its group
+		return control.Group{Serves: q.Leadership().Local != nil}, nil
 	}
 	if d, ok := rt.replicas.openDivergence(q); ok {
 		if err := aheadOfBlackout(&k, rt.self.replica(&k)); err != nil {

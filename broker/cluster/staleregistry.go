@@ -77,14 +77,14 @@ func (m *Manager) queuesAtRisk() (text string) {
 // will say which of its last entries are committed, so it closes the replica to count them in the log.
 func (m *Manager) withMessages(k *control.Queue) string {
 	if q := m.Queues.Of(k); q != nil {
-		if marks := q.Group().Status().Marks; marks.Applied == marks.Written {
+		if marks := q.Group().Status().Marks; marks.Applied == marks.Written && !k.Spec.IsPool {
 			return fmt.Sprintf(" with %d messages", q.Counts().Present())
 		}
 		m.Queues.close(q)
 	}
 	if exists, _ := m.c.Store.HasLog(raftstore.GroupID(k.Metadata.UID)); exists {
 		if counts, ok := m.Replicas.countLog(k.Metadata.UID, 0); ok {
-			return fmt.Sprintf(" with up to %d messages", counts.Present())
+			return fmt.Sprintf(" with up to %d messages", counts.Messages)
 		}
 	}
 	return ""

@@ -24,6 +24,8 @@ func newPoolReplica(own *replica) *poolReplica {
 	p := &poolReplica{own: own, closed: map[uint64]*replica{}, live: map[raftstore.BodyRef]bool{}}
 	p.Pool = pool.New(pool.Options{
 		Own: own, Open: p.openMember, Closed: p.closeMember, Changed: func(uid uint64) { own.n.controller.wakeQueue(uid) },
+		Opened: func(*engine.Queue) {}, MayClose: func(*engine.Queue) bool { return true }, Left: func(uint64) {},
+		LeaderChanged: func() {},
 	})
 	p.closeLater()
 	return p
@@ -58,8 +60,8 @@ func (p *poolReplica) openMember(uid uint64, name string) pool.Machine {
 	return r
 }
 
-func (p *poolReplica) closeMember(uid uint64) {
-	n := p.own.n
+func (p *poolReplica) closeMember(q *engine.Queue) {
+	n, uid := p.own.n, uint64(q.ID())
 	r := n.replicas[raftstore.GroupID(uid)]
 	n.note("%v closes", r)
 	if !n.check.ledger(r.id).deleted {
@@ -211,6 +213,13 @@ func (c *controller) Leads(uint64) bool { return c.n.poolOf() != nil && c.n.pool
 
 // IsClosed implements control.PoolRuntime.
 func (c *controller) IsClosed(_, uid uint64) bool { return c.n.poolOf().IsClosed(uid) }
+
+// Follow implements control.PoolRuntime.
+func (c *controller) Follow(k *control.Queue) {
+	if r := c.replica(*k); r != nil && !r.leads() {
+		r.queue.SetSpec(k.Spec, false)
+	}
+}
 
 // Join implements control.PoolRuntime.
 func (c *controller) Join(_ uint64, k control.Queue, version uint64) (bool, error) {

@@ -92,6 +92,13 @@ func (j *judge) mutation(m *control.Mutation, dependents Fate) {
 			q.Metadata.Name = m.Name
 			j.arrivals(&q, &m.Queue.Delivery)
 		}
+	case control.KindPool:
+		if p, exists := j.State.Pool(m.Name); exists && m.Verb == control.Apply && p.Status.Queues > 0 {
+			queueChange{judge: j, before: p.Spec.OfRecord(), after: m.Pool.OfRecord().WithDefaults()}.copies()
+			for i := range j.Harms {
+				j.Harms[i].Text += fmt.Sprintf(", for all its queues (%d)", p.Status.Queues)
+			}
+		}
 	case control.KindExchange:
 		e, exists := j.State.Exchange(m.Name)
 		if exists && m.Verb == control.Delete {

@@ -17,12 +17,14 @@ type census struct {
 	views   []*view          // the control group, then the queues by name
 	places  map[uint64]int32 // the index of each queue in the registry, by uid
 	entries []censusEntry    // by that index
+	noticed []*view          // of the pooled queues that need attention
 }
 
 // censusEntry is what the nodes report of one queue.
 type censusEntry struct {
-	view    *view // its own, or that of the first queue that is like it
+	view    *view // its own, that of its pool, or that of the first queue that is like it
 	dormant dormantReports
+	pooled  *Live // from the leader of its pool; may be nil
 }
 
 // dormantReports are the brief reports of one queue that agree.
@@ -60,6 +62,9 @@ func (c *Cluster) census() *census {
 	}
 	firsts := make(map[likeness]*view)
 	for i := range s.entries {
+		if !queues[i].HasGroup() {
+			continue
+		}
 		e := &s.entries[i]
 		like, plain := s.likenessOf(&queues[i], e)
 		if first := firsts[like]; plain && first != nil {
@@ -76,6 +81,7 @@ func (c *Cluster) census() *census {
 			firsts[like] = e.view
 		}
 	}
+	s.addPooled()
 	return s
 }
 
@@ -103,7 +109,7 @@ func (c *census) ownView(id uint64) *view {
 		return c.views[0]
 	}
 	at, known := c.places[id]
-	if !known {
+	if !known || !c.Registry.Queues[at].HasGroup() {
 		return nil
 	}
 	if c.entries[at].view == nil {
@@ -174,6 +180,9 @@ func (c *census) viewAt(at int32) *view {
 	if e.view.queue == q {
 		return e.view
 	}
+	if !q.HasGroup() {
+		return e.view.ofPooled(q, e.pooled)
+	}
 	v := c.queueView(q)
 	c.addDormant(v, &e.dormant)
 	return v
@@ -205,6 +214,8 @@ func (c *census) viewOf(name string) *view {
 func (c *census) liveAt(at int) (_ Live, known bool) {
 	e := &c.entries[at]
 	switch v := e.view; {
+	case e.pooled != nil:
+		return *e.pooled, true
 	case v.leader == nil:
 	case v.queue == &c.Registry.Queues[at] && v.leader.Live != nil:
 		return *v.leader.Live, true

@@ -16,6 +16,8 @@ type Facts struct {
 	Groups []Group `json:"groups"`
 	// Dormant has the dormant replicas that Groups leaves out, in parts that are shared and never change.
 	Dormant [][]DormantReplica `json:"-"`
+	// Pooled has the queues of the pools that the node leads. Facts about all groups have only those that need attention.
+	Pooled []PooledQueue `json:"pooled,omitempty"`
 	// FixedAt is At on the clock of the node's dormant replicas, which no step of a wall clock moves.
 	FixedAt int64 `json:"fixedAt,omitempty"`
 	// Exits are the peers that have exited on purpose, and have not returned.
@@ -116,6 +118,7 @@ type GroupDamage struct {
 	DeviceFailed bool `json:"deviceFailed,omitempty"`
 	// Offset is that of a damaged message that no replica has sent, and that another one cannot read either.
 	Offset *uint64 `json:"offset,omitempty"`
+	Queue  string  `json:"queue,omitempty"` // that has that message
 }
 
 // Replication is what a replica knows of the others.

@@ -155,7 +155,8 @@ func (s *GroupState) judgeSharedDamage(v *view) {
 			s.Why = fmt.Sprintf("the message at offset %d is damaged on every replica that answers, and is not delivered",
 				*offset)
 			s.Remedy = fmt.Sprintf("start any node that is down; if none is, close the consumer that holds the message, "+
-				"and delete it with `weida remove %s --offset %d`", shell.Quote(v.queue.Metadata.Name), *offset)
+				"and delete it with `weida remove %s --offset %d`", shell.Quote(cmp.Or(r.Damage.Queue, v.queue.Metadata.Name)),
+				*offset)
 			return
 		}
 	}

@@ -85,19 +85,24 @@ func newSums() Sums {
 
 // SumQueues adds up queues. served has the state of those that the node serves, by uid.
 func SumQueues(queues []control.Queue, served iter.Seq2[uint64, Live]) Sums {
-	s, delays := newSums(), make(map[uint64]bool)
+	s, others := newSums(), make(map[uint64]*control.QueueSpec)
 	for i := range queues {
-		if q := &queues[i]; q.Spec.Delays { // only its messages count
-			delays[q.Metadata.UID] = true
+		if q := &queues[i]; q.Spec.Delays || q.Spec.IsPool {
+			others[q.Metadata.UID] = &q.Spec
 		} else {
 			s.Count++
 			s.Phases[q.Status.Phase]++
 		}
 	}
 	for uid, l := range served {
-		s.add(l)
-		if !delays[uid] {
+		switch spec := others[uid]; {
+		case spec == nil:
+			s.add(l)
 			s.Served++
+		case spec.IsPool: // its queues count its messages
+			s.DiskBytes += l.DiskBytes
+		default: // only its messages count
+			s.add(l)
 		}
 	}
 	return s

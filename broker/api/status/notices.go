@@ -62,24 +62,30 @@ func (c *census) notices() []Notice {
 				list = append(list, failureNotice(object, node, f, changing || c.isEmptied(c.Facts[i].Node)))
 			}
 		}
-		for _, g := range c.Facts[i].Groups {
-			if v := c.viewOfUID(g.ID); v != nil && g.Live != nil && g.Live.DeadLetterTrouble != "" {
-				reason := ReasonDeadLetters
-				if strings.HasPrefix(v.name, QueueGroup(routing.DelayQueuePrefix)) {
-					reason = reasonDueMessages
-				}
-				list = append(list, Notice{Object: v.name, State: "waiting", Reason: reason, Message: g.Live.DeadLetterTrouble})
-			}
-		}
 	}
-	views := c.views
-	return append(list, slices.Concat(unmetNotices(views), lossNotices(views), c.stoppedNotices(), c.certificateNotices(),
+	views := slices.Concat(c.views, c.noticed)
+	return append(list, slices.Concat(deadLetterNotices(views), unmetNotices(views), lossNotices(views),
+		c.stoppedNotices(), c.certificateNotices(),
 		c.memoryNotices(), c.slowNotices(), c.tunnelNotices(), c.exitNotices(),
-		c.repairNotices(), c.zoneNotices(), c.learnerNotices(views),
+		c.repairNotices(), c.zoneNotices(), c.learnerNotices(c.views),
 		c.clockNotices(), c.historyNotices(), c.saturationNotices(), c.redoNotices(), pauseNotices(views),
 		leaderNotices(views),
 		c.quotaNotices(), c.overrunNotices(), c.routeGapNotices(),
 		c.tokenNotices(), c.holdNotices(), c.delayQueueNotices(), c.oneReplicaNotices())...)
+}
+
+// deadLetterNotices lists the queues whose messages cannot be moved.
+func deadLetterNotices(views []*view) (list []Notice) {
+	for _, v := range views {
+		if g := v.leader; g != nil && g.Live != nil && g.Live.DeadLetterTrouble != "" {
+			reason := ReasonDeadLetters
+			if strings.HasPrefix(v.name, QueueGroup(routing.DelayQueuePrefix)) {
+				reason = reasonDueMessages
+			}
+			list = append(list, Notice{Object: v.name, State: "waiting", Reason: reason, Message: g.Live.DeadLetterTrouble})
+		}
+	}
+	return list
 }
 
 // unmetNotices lists the queues that keep their replicas because their latest spec cannot be met.

@@ -64,6 +64,7 @@ type QueueRow struct {
 	// DataLossEvents counts the data-loss events that are not acknowledged.
 	DataLossEvents uint64 `json:"dataLossEvents,omitempty"`
 	Stream         bool   `json:"stream,omitempty"`
+	Pool           string `json:"pool,omitempty"`
 	Paused         bool   `json:"paused,omitempty"`
 	// StalledSeconds is as in Live.
 	StalledSeconds float64 `json:"stalledSeconds,omitempty"`
@@ -74,7 +75,7 @@ type QueueRow struct {
 // sampledRow is a row in a sample.
 type sampledRow struct {
 	QueueRow
-	judgedAs uint64 // its uid, or that of the first dormant queue that is like it
+	judgedAs uint64 // its uid, that of its pool, or that of the first dormant queue that is like it
 	folded   string // the name in lower case
 	problems []OverviewProblem
 }
@@ -199,11 +200,11 @@ type ReplicaRow struct {
 
 // OverviewOfQueue describes the only queue in the registry of c. live is as for NewPresenter.
 func OverviewOfQueue(c *Cluster, live func(uid uint64) (Live, bool)) QueueOverview {
-	q := &c.Registry.Queues[0]
+	q, group := c.onlyQueue()
 	p := NewPresenter(live).WithCluster(c)
-	v := p.cluster.viewAt(0)
+	v := p.cluster.viewOfUID(group.Metadata.UID)
 	o := QueueOverview{Queue: *p.Queue(q), Group: c.fullState(v), Replicas: []ReplicaRow{}}
-	for _, r := range q.Status.Placement {
+	for _, r := range group.Status.Placement {
 		o.Replicas = append(o.Replicas, c.replicaRow(v, r))
 	}
 	return o

@@ -135,7 +135,7 @@ func (c *census) usage() *placement.Usage {
 	for at := range c.entries {
 		v := c.entries[at].view
 		l, known := c.liveAt(at)
-		if !known { // a new leader does not know the size yet
+		if !known || !c.Registry.Queues[at].HasGroup() { // a new leader does not know the size yet
 			continue
 		}
 		q := placement.QueueUsage{

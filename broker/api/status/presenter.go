@@ -67,6 +67,9 @@ func (s *Presenter) Queue(q *control.Queue) *Queue {
 		out.Live = &l
 	}
 	v := s.cluster.viewOfUID(q.Metadata.UID)
+	if v != nil && v.pool != nil {
+		out.Status.Placement = v.queue.Status.Placement
+	}
 	switch {
 	case out.Live != nil: // this node leads it
 	case v != nil && v.leader != nil:
@@ -78,6 +81,7 @@ func (s *Presenter) Queue(q *control.Queue) *Queue {
 		out.Status.Leader = out.Live.Leader
 	}
 	if v != nil {
+		v = cmp.Or(v.pool, v)
 		out.Status.Conditions = s.cluster.withProblems(v, q.Status.Conditions)
 		if said, ok := s.cluster.unseen(v); ok {
 			out.Status.Conditions = append(slices.Clone(out.Status.Conditions), said)

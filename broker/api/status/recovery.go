@@ -76,8 +76,11 @@ const LossOfAll = "all messages; the queue starts empty"
 
 // LossAfter says what the recovery of a queue from one replica may lose. discarded counts the messages of that replica
 // whose bodies it lacks.
-func LossAfter(nextOffset, discarded uint64) string {
+func LossAfter(q *control.Queue, nextOffset, discarded uint64) string {
 	text := fmt.Sprintf("any messages from offset %d on, and the latest settles", nextOffset)
+	if q.Spec.IsPool {
+		text = "the latest messages and settles of each of its queues"
+	}
 	if discarded > 0 {
 		text += fmt.Sprintf("; %d earlier messages whose bodies are settled elsewhere or damaged", discarded)
 	}
@@ -130,6 +133,8 @@ func (c *Cluster) recoverable(group string) (*control.Queue, error) {
 		return nil, unsafe("a running node cannot recover the control group; %s", recoverOffline)
 	case i < 0:
 		return nil, refuse(wire.NoSuchResource, "Group %q", Clip(group))
+	case !c.Registry.Queues[i].HasGroup():
+		return nil, inPool(&c.Registry.Queues[i])
 	case c.controlLeaderless():
 		return nil, unsafe("the control group has no leader; if its majority is lost too, %s", recoverOffline)
 	case c.Registry.Queues[i].Metadata.DeletionTimestamp != 0:
@@ -169,7 +174,7 @@ func PlanRecovery(c *Cluster, group string) (a RecoverResponse, command control.
 			return a, command, err
 		}
 		command.Number, command.Replica = best.row.Number, best.row.Replica
-		a.Keep, a.Empty, a.Loss = best.Node, false, LossAfter(best.NextOffset, 0)
+		a.Keep, a.Empty, a.Loss = best.Node, false, LossAfter(q, best.NextOffset, 0)
 		if best.damage > 0 {
 			a.Loss += "; the earlier messages that are damaged on " + best.Node
 		}

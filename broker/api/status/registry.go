@@ -12,7 +12,7 @@ import (
 type Registry struct {
 	Version    uint64
 	Nodes      []control.Node
-	Queues     []control.Queue
+	Queues     []control.Queue // with the records of pools
 	Connectors []control.Connector
 	Clients    []control.Client
 	Exchanges  []control.Exchange
@@ -29,6 +29,7 @@ type Registry struct {
 	Issuers []control.Issuer
 	// Definitions are shared with the registry.
 	Definitions []control.Definition
+	Pools       []control.Pool
 }
 
 // RegistryWith copies a state. It takes the long lists, which copies can share or leave out.
@@ -38,20 +39,25 @@ func RegistryWith(s *control.State, clients []control.Client, queues []control.Q
 		Version: s.Version(), ClusterVersion: s.ClusterVersion(), Placement: s.PlacementPolicy(), Restoring: s.Restoring(),
 		Nodes: s.Nodes(), Queues: queues, Connectors: s.Connectors(), Clients: clients, Exchanges: exchanges,
 		QueueDefaults: s.QueueDefaults(), Quotas: countedQuotas(s), Issuers: s.Issuers(), Definitions: s.Definitions(),
+		Pools: s.Pools(),
 	}
 	slices.SortFunc(r.Nodes, func(a, b control.Node) int { return cmp.Compare(a.Metadata.Name, b.Metadata.Name) })
 	r.Stopped = StoppedBindingsOf(s, r.Exchanges)
 	return r
 }
 
-// RegistryOfName copies a state without its clients. Of the queues and exchanges it has only those with a name, and the
-// queue of a delayed exchange with that name.
+// RegistryOfName copies a state without its clients. Of the queues and exchanges it has only those with a name, the
+// queue of a delayed exchange with that name, and the record of the queue's pool.
 func RegistryOfName(s *control.State, name string) Registry {
 	var queues []control.Queue
 	for _, queue := range slices.Sorted(slices.Values([]string{name, routing.DelayQueue(name)})) {
 		if q, ok := s.Queue(queue); ok {
 			queues = append(queues, q)
 		}
+	}
+	if q, _ := s.Queue(name); !q.HasGroup() {
+		pool, _ := s.GroupOf(q.Metadata.UID)
+		queues = withRecord(queues, pool)
 	}
 	var exchanges []control.Exchange
 	if e, ok := s.Exchange(name); ok {

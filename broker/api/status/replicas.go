@@ -51,8 +51,8 @@ type NodeReplica struct {
 
 // Replicas lists the replicas of the only queue of the cluster's registry.
 func (c *Cluster) Replicas() ReplicaList {
-	q := &c.Registry.Queues[0]
-	list := ReplicaList{Metadata: q.Metadata, Items: []NodeReplica{}}
+	queue, q := c.onlyQueue()
+	list := ReplicaList{Metadata: queue.Metadata, Items: []NodeReplica{}}
 	for _, row := range q.Status.Placement {
 		item := NodeReplica{Node: c.nameOfKey(row.Node), Key: row.Node, Replica: row.Replica, Trouble: row.Lost}
 		switch n := c.nodeNamed(row.Node); {

@@ -121,12 +121,13 @@ func newSample(k *census, at time.Time, before *sample) *sample {
 	}
 	for i := range k.Registry.Queues {
 		q, v := &k.Registry.Queues[i], k.entries[i].view
-		if q.Spec.Delays {
+		if q.Spec.Delays || q.Spec.IsPool {
 			continue
 		}
 		name, uid := q.Metadata.Name, q.Metadata.UID
 		row := sampledRow{QueueRow: QueueRow{Name: name, Replicas: v.factor}, judgedAs: v.id, folded: strings.ToLower(name)}
 		row.Stream = q.Spec.Stream
+		row.Pool = q.Spec.Pool
 		if live, known := k.liveAt(i); known {
 			row.Load = loadOf(&live)
 			s.passed[uid] = passed{live.In, live.In - min(row.Load.Depth, live.In)}
@@ -209,6 +210,9 @@ func (s *sample) addHealth(k *census, own Health) {
 		row := &s.rows[i]
 		row.Health = states[row.judgedAs].Health
 		row.Leader = states[row.judgedAs].Leader
+		if g := states[row.judgedAs]; row.Pool != "" && g.Health != Healthy {
+			row.problems = append(row.problems, OverviewProblem{QueueGroup(row.Name), string(g.Health), g.Why, g.Remedy})
+		}
 		if row.DeadLetterTrouble != "" {
 			s.addProblem(QueueGroup(row.Name), "dead letters wait", row.DeadLetterTrouble, "")
 		}

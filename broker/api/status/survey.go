@@ -45,13 +45,18 @@ func (c *Cluster) Survey() Survey {
 	s := Survey{Self: nodeID(c.Facts[0].Node)}
 	all := c.census()
 	s.Groups = append(make([]SurveyedGroup, 0, 1+len(all.entries)), all.surveyGroup(all.views[0]))
+	placeOf := make(map[uint64]int, len(all.views))
 	for at, e := range all.entries {
 		q := &c.Registry.Queues[at]
+		if !q.HasGroup() {
+			continue
+		}
 		if e.view.queue == q {
+			placeOf[q.Metadata.UID] = len(s.Groups)
 			s.Groups = append(s.Groups, all.surveyGroup(e.view))
 			continue
 		}
-		g := s.Groups[1+all.places[e.view.id]]
+		g := s.Groups[placeOf[e.view.id]]
 		g.ID = q.Metadata.UID
 		g.Epoch = int32(clamp(e.dormant.Term))
 		g.all = all

@@ -32,6 +32,9 @@ type Transfer struct {
 // PlanTransfer returns the transfer that a request asks for, or why it cannot succeed.
 func PlanTransfer(c *Cluster, q TransferRequest) (t Transfer, err error) {
 	v := c.census().viewOf(q.Group)
+	if at, found := FindGroup(&c.Registry, q.Group); found && !c.Registry.Queues[at].HasGroup() {
+		return t, inPool(&c.Registry.Queues[at])
+	}
 	var to uint64
 	if n := c.nodeNamed(q.To); n != nil {
 		to = n.Number()

@@ -13,7 +13,8 @@ import (
 // unmetSpec returns why the latest spec of a queue cannot take effect on these nodes, or nil. A joining node counts,
 // because it will take replicas without another change.
 func unmetSpec(q *control.Queue, nodes []control.Node) *control.Condition {
-	if q.Status.ObservedGeneration >= q.Metadata.Generation || q.Metadata.DeletionTimestamp != 0 || len(nodes) == 0 {
+	if q.Status.ObservedGeneration >= q.Metadata.Generation || q.Metadata.DeletionTimestamp != 0 || len(nodes) == 0 ||
+		!q.HasGroup() {
 		return nil
 	}
 	usable := slices.DeleteFunc(slices.Clone(nodes), func(n control.Node) bool {

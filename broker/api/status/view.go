@@ -13,15 +13,24 @@ const ControlName = "control"
 // ControlID is the group id of the control log.
 const ControlID = 1
 
-// QueueGroup returns the name of a queue's group.
-func QueueGroup(name string) string { return "queue/" + name }
+// PoolGroup returns the name of a pool's group.
+func PoolGroup(name string) string { return "pool/" + name }
 
-// FindGroup returns the index in the registry of the queue whose group has a name.
+// QueueGroup returns the name of a queue's group. It also takes the name of a pool's record.
+func QueueGroup(name string) string {
+	if pool, isPool := strings.CutPrefix(name, control.PoolRecordPrefix); isPool {
+		return PoolGroup(pool)
+	}
+	return "queue/" + name
+}
+
+// FindGroup returns the index in the registry of the queue or the pool's record that a group's name stands for.
 func FindGroup(reg *Registry, group string) (at int, found bool) {
+	if pool, isPool := strings.CutPrefix(group, PoolGroup("")); isPool {
+		return findRecord(reg.Queues, control.PoolRecord(pool))
+	}
 	name, isQueue := strings.CutPrefix(group, QueueGroup(""))
-	at, found = slices.BinarySearchFunc(reg.Queues, name, func(q control.Queue, name string) int {
-		return strings.Compare(q.Metadata.Name, name)
-	})
+	at, found = findRecord(reg.Queues, name)
 	return at, found && isQueue
 }
 
@@ -51,6 +60,8 @@ type view struct {
 	replicated bool
 	// unmet is why the queue's latest spec cannot take effect, or nil.
 	unmet *control.Condition
+	// pool is the view of the group if this one is of a pooled queue. The two differ in their names and counts.
+	pool *view
 	// alike has the indexes in the registry of the later dormant queues that are like this one.
 	alike []int32
 }

@@ -50,13 +50,13 @@ func OpenMaxOf(b memory.Budget) int {
 func MayClose(i engine.Idleness) bool { return i.Idle && (!i.Timed || i.Until > 2*OpensAhead) }
 
 // Settled reports whether the record of a queue asks nothing of its replicas. A queue that ends when it is unused, or
-// that keeps a history, changes with time.
+// that keeps a history, changes with time. A pool closes its idle queues instead.
 func Settled(k *control.Queue) bool {
 	unfinished := func(r control.Replica) bool { return (!r.Made && !r.Owner) || r.Learner || r.Lost != "" }
 	return (k.Status.Phase == control.Ready || k.Status.OnlyLacksReplicas()) && k.Status.Step == "" &&
 		k.Metadata.DeletionTimestamp == 0 && k.Status.ObservedGeneration == k.Metadata.Generation &&
 		!slices.ContainsFunc(k.Status.Placement, unfinished) && k.Spec.Lifetime == control.Lifetime{} &&
-		!k.Spec.KeepsHistory() && !k.Spec.Restoring
+		!k.Spec.KeepsHistory() && !k.Spec.Restoring && !k.Spec.IsPool
 }
 
 // Replaceable reports whether a replica may fail to open without a loss. An open replica survives a damaged entry, but

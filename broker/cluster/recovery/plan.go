@@ -161,14 +161,14 @@ func (p *planner) chooseLogs() {
 	p.plan.Control.Loss = fmt.Sprintf("changes to queues, connectors, clients and nodes after entry %d",
 		p.plan.Control.kept().Index)
 	for _, q := range p.state.AllQueues() {
-		if q.Status.Destroying {
+		if q.Status.Destroying || !q.HasGroup() {
 			continue
 		}
 		listed[q.Metadata.UID] = true
 		g := p.group(status.QueueGroup(q.Metadata.Name), q.Metadata.UID)
 		g.Loss = status.LossOfAll
 		if c := g.kept(); c != nil {
-			g.Loss = status.LossAfter(c.NextOffset, c.Discarded)
+			g.Loss = status.LossAfter(&q, c.NextOffset, c.Discarded)
 		} else if q.Metadata.DeletionTimestamp != 0 {
 			g.Loss = "all messages; the queue was being deleted"
 		}

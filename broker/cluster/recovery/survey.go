@@ -27,7 +27,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/endpoint"
 	"weida/broker/internal/datadir"
-	"weida/broker/queue/engine"
+	"weida/broker/queue/pool"
 	"weida/fsync"
 	"weida/raftstore"
 	"weida/segment"
@@ -164,8 +164,8 @@ func (s *Survey) read(log *wal.Log, l *Log) error {
 		}
 		return err
 	}
-	counts, discarded, err := engine.Preview(&raftstore.LogReader{Log: log})
-	l.Messages, l.Discarded, l.NextOffset = counts.Present(), discarded, counts.In
+	kept, err := pool.PreviewOf(&raftstore.LogReader{Log: log})
+	l.Messages, l.Discarded, l.NextOffset = kept.Messages, kept.Discarded, kept.NextOffset
 	return err
 }
 

@@ -26,32 +26,43 @@ func byCommit(lacks func(segment.Commit) bool) func(queue.Ref, *queue.Large) boo
 	return func(r queue.Ref, large *queue.Large) bool { return lacks(bodyCommit(r, large)) }
 }
 
-// Preview returns the counts that a queue would have if it were recovered from a log, and how many messages it would
-// discard because their bodies are missing. It only reads the log.
-func Preview(log *raftstore.LogReader) (c queue.Counts, discarded uint64, err error) {
-	state := new(queue.State)
-	var effects []queue.Effect
-	restore := func(b []byte) (err error) {
-		var r queue.Restorer
-		if err = r.Write(b); err == nil {
-			state, err = r.Finish()
-		}
-		return err
+// Preview follows a queue's log without a node, to tell what a recovery from it would keep. The zero value is an empty
+// queue.
+type Preview struct {
+	state   *queue.State
+	effects []queue.Effect
+}
+
+// Restore takes a snapshot.
+func (p *Preview) Restore(snapshot []byte) (err error) {
+	var r queue.Restorer
+	if err = r.Write(snapshot); err == nil {
+		p.state, err = r.Finish()
 	}
-	err = log.Replay(restore, func(_ raftstore.Index, items []raftstore.Item) error {
-		for i := range items {
-			c, err := commandOf(&items[i])
-			if err != nil {
-				return err
-			}
-			effects = state.Apply(c, effects[:0])
-		}
-		return nil
-	})
-	if err != nil {
-		return c, 0, err
+	return err
+}
+
+// Apply takes the queue's items of an entry.
+func (p *Preview) Apply(items []raftstore.Item) error {
+	if p.state == nil {
+		p.state = new(queue.State)
 	}
-	before := state.Counts().Purged
-	discardAbsent(state, log)
-	return state.Counts(), state.Counts().Purged - before, log.Err
+	for i := range items {
+		c, err := commandOf(&items[i])
+		if err != nil {
+			return err
+		}
+		p.effects = p.state.Apply(c, p.effects[:0])
+	}
+	return nil
+}
+
+// Finish returns the counts after a recovery, and how many messages that discards because the log lacks their bodies.
+func (p *Preview) Finish(log *raftstore.LogReader) (c queue.Counts, discarded uint64) {
+	if p.state == nil {
+		return c, 0
+	}
+	before := p.state.Counts().Purged
+	discardAbsent(p.state, log)
+	return p.state.Counts(), p.state.Counts().Purged - before
 }

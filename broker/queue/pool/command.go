@@ -11,12 +11,15 @@ const ownUID = 0
 
 type kind byte
 
-// The kinds of commands. Their numbers are stored.
+// The kinds of commands. Their numbers are stored. No command of a queue begins with one, so a log shows whether it is
+// that of a pool.
 const (
-	kindHead  kind = 1 // the next items belong to a queue
-	kindJoin  kind = 2
-	kindLeave kind = 3
+	kindHead  kind = 0xf1 // the next items belong to a queue
+	kindJoin  kind = 0xf2
+	kindLeave kind = 0xf3
 )
+
+func isCommand(b []byte) bool { return len(b) > 0 && kind(b[0]) >= kindHead }
 
 // command is an item that the pool applies itself.
 type command struct {

@@ -12,8 +12,14 @@ import (
 type member struct {
 	uid    uint64
 	name   string
-	closed *closedState // nil while it is open
-	past   *engine.Past // of its last engine; may be nil
+	closed atomic.Pointer[closedState] // nil while it is open; it changes under Pool.mu
+	past   *engine.Past                // of its last engine; may be nil
+}
+
+func newMember(uid uint64, name string) *member {
+	m := &member{uid: uid, name: name}
+	m.closed.Store(emptyState)
+	return m
 }
 
 // instance is the engine of a member, from its opening until it stops.
@@ -67,21 +73,13 @@ func (p *Pool) Use(uid uint64) *engine.Queue {
 	return nil
 }
 
-// IsClosed reports whether a queue is a member, and is closed.
-func (p *Pool) IsClosed(uid uint64) bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	m := p.memberLocked(uid)
-	return m != nil && m.closed != nil
-}
-
 // Serve tells an open member that it leads, if the pool does. The caller has given the member its present spec. Serve
 // reports whether the member has begun to lead.
 func (p *Pool) Serve(uid uint64) (begun bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	in := p.open[uid]
-	if in == nil || in.served.Load() || !p.leadsLocked() {
+	if in == nil || in.served.Load() || !p.Leads() {
 		return false
 	}
 	in.served.Store(true)
@@ -112,7 +110,7 @@ func (p *Pool) useLocked(uid uint64) *instance {
 	if m == nil {
 		return nil
 	}
-	in, err := p.startLocked(m, m.closed)
+	in, err := p.startLocked(m, m.closed.Load())
 	if err != nil {
 		panic("bug: pool: a closed queue cannot be opened: " + err.Error())
 	}
@@ -128,13 +126,14 @@ func (p *Pool) startLocked(m *member, state raftstore.Source) (*instance, error)
 	}
 	in.machine.Attach(&memberGroup{p.group, p, in})
 	p.open[m.uid] = in
-	m.closed = nil
+	m.closed.Store(nil)
 	m.past = nil
 	return in, in.machine.Restore(state)
 }
 
 // informLocked tells a member that has just been opened what the group has told the pool.
 func (p *Pool) informLocked(in *instance) {
+	p.o.Opened(in.machine.Queue())
 	p.tellRoleLocked(in)
 	p.tellMarksLocked(in)
 	if p.halted != nil {
@@ -171,7 +170,7 @@ func (p *Pool) closeIfUnused(in *instance) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	in.large = len(closed.encoded) > closedBytesMax
-	if in.isUnusedLocked() {
+	if in.isUnusedLocked() && p.mayStopLocked(in) {
 		p.closeLocked(in, closed)
 	}
 }
@@ -188,18 +187,19 @@ func (in *instance) isIdleLocked() bool {
 	return idleness.Idle && !idleness.Timed && policy.AutoDelete == 0 && policy.Expires == 0 && !in.machine.AwaitsMarks()
 }
 
-// closeLocked replaces the engine of a member by its state, unless it has just made a proposal.
-func (p *Pool) closeLocked(in *instance, state *closedState) {
+// mayStopLocked keeps an idle member from proposing, unless it has just done so, or a request has found it.
+func (p *Pool) mayStopLocked(in *instance) bool {
 	in.proposing.Lock()
-	quiet := p.proposals.shareOf(in).proposals == 0
-	in.stopped.Store(quiet)
-	in.proposing.Unlock()
-	if !quiet {
-		return
-	}
+	defer in.proposing.Unlock()
+	in.stopped.Store(p.proposals.shareOf(in).proposals == 0 && p.o.MayClose(in.machine.Queue()))
+	return in.stopped.Load()
+}
+
+// closeLocked replaces the engine of a member by its state.
+func (p *Pool) closeLocked(in *instance, state *closedState) {
 	p.stopLocked(in)
 	m := p.memberLocked(in.uid)
-	m.closed = state
+	m.closed.Store(state)
 	m.past = in.machine.Queue().Past()
 }
 
@@ -208,5 +208,5 @@ func (p *Pool) stopLocked(in *instance) {
 	in.stopped.Store(true)
 	delete(p.open, in.uid)
 	in.machine.Queue().Stop()
-	p.o.Closed(in.uid)
+	p.o.Closed(in.machine.Queue())
 }

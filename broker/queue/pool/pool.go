@@ -24,21 +24,31 @@ type Machine interface {
 	AwaitsMarks() bool
 }
 
-// Options connect a pool with its node. All are required. The functions must not block, and must not call the Pool.
+// Options connect a pool with its node. All are required. The functions must not block. Of the Pool, they may call
+// only the methods of the roster.
 type Options struct {
 	// Own is the machine of the pool's own record. It gets every call that the pool gets, with its own items. Stopping
 	// its queue stops the pool.
 	Own Machine
 	// Open returns the machine of a new engine for a member. It is from engine.NewMachineBeside, with that of Own.
 	Open func(uid uint64, name string) Machine
-	// Closed says that the engine of a member has stopped.
-	Closed func(uid uint64)
+	// Opened says that the engine of a member has its state. Other goroutines may use it from then on.
+	Opened func(*engine.Queue)
+	// MayClose is asked before an idle member closes. After true, the node must give no request that engine.
+	MayClose func(*engine.Queue) bool
+	// Closed says that the engine of a member has stopped. Opened may not have been called for it.
+	Closed func(*engine.Queue)
+	// Left says that a queue is no member any more.
+	Left func(uid uint64)
 	// Changed says that a queue may have joined or left, or waits for Serve.
 	Changed func(uid uint64)
+	// LeaderChanged says that the pool has another leader, or none.
+	LeaderChanged func()
 }
 
 // Pool is this node's replica of a pool. Any goroutine may call the methods that are not of raftstore.Machine.
 type Pool struct {
+	roster
 	o         Options
 	group     raftstore.Group
 	proposals proposalTable
@@ -48,12 +58,9 @@ type Pool struct {
 	mu sync.Mutex
 	// guarded by mu
 	own       *instance
-	members   []*member            // in order of uid
-	leftAt    uint64               // the highest registry version of a leave
 	open      map[uint64]*instance // by uid; without own
 	awaiting  []*instance          // get the next marks
-	changing  map[uint64]bool      // the uids whose join or leave this node has proposed
-	unflushed []change             // of those, the applied ones that an owner has yet to flush
+	unflushed []change             // the joins and leaves that an owner has applied, and has yet to flush
 	role      *role                // nil until the first
 	marks     *raftstore.Marks     // nil until the first
 	halted    error
@@ -75,10 +82,10 @@ var _ raftstore.Machine = (*Pool)(nil)
 func New(o Options) *Pool {
 	own := &instance{uid: ownUID, machine: o.Own}
 	own.served.Store(true) // it gets the role of the group
-	return &Pool{
-		o: o, own: own, open: make(map[uint64]*instance), changing: make(map[uint64]bool),
-		proposals: proposalTable{byTag: make(map[uint64]proposal)},
-	}
+	p := &Pool{o: o, own: own, open: make(map[uint64]*instance)}
+	p.changing = make(map[uint64]bool)
+	p.proposals.byTag = make(map[uint64]proposal)
+	return p
 }
 
 // Attach implements raftstore.Machine.
@@ -105,7 +112,7 @@ func (p *Pool) Apply(t raftstore.Term, i raftstore.Index, items []raftstore.Item
 			p.joinLocked(&c, raftstore.Mark{Term: t, Index: i})
 			p.changedLocked(change{c.uid, i})
 		case kindLeave:
-			p.leftAt = max(p.leftAt, c.version)
+			p.noteLeave(c.version)
 			leaving = append(leaving, c.uid)
 		}
 		items = items[1+c.items:]
@@ -173,12 +180,17 @@ func (p *Pool) Moved(marks raftstore.Marks) {
 func (p *Pool) Role(r raftstore.Role, term raftstore.Term, leader raftstore.Leader) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	continues := p.leadsLocked() && p.role.role == r && p.role.term == term
+	continues := p.Leads() && p.role.role == r && p.role.term == term
+	isNew := p.role == nil || p.role.role != r || p.role.leader != leader
 	p.role = &role{r, term, leader}
 	if !continues {
-		clear(p.changing)
+		p.endChanges()
 	}
+	p.updateLeadsLocked()
 	p.o.Own.Role(r, term, leader)
+	if isNew {
+		p.o.LeaderChanged()
+	}
 	for _, in := range p.openLocked() {
 		in.served.Store(in.served.Load() && continues)
 		p.tellRoleLocked(in)
@@ -199,16 +211,9 @@ func (p *Pool) tellRoleLocked(in *instance) {
 	}
 }
 
-// Leads reports whether this replica is the pool's leader or its owner.
-func (p *Pool) Leads() bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.leadsLocked()
-}
-
-func (p *Pool) leadsLocked() bool {
-	return p.role != nil && !p.stopped &&
-		(p.role.role == raftstore.Owner || (p.role.role == raftstore.LeaderRole && p.halted == nil))
+func (p *Pool) updateLeadsLocked() {
+	p.leads.Store(p.role != nil && !p.stopped &&
+		(p.role.role == raftstore.Owner || (p.role.role == raftstore.LeaderRole && p.halted == nil)))
 }
 
 // openLocked returns the open members in order of uid.
@@ -247,6 +252,7 @@ func (p *Pool) Halted(err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.halted = err
+	p.updateLeadsLocked()
 	p.o.Own.Halted(err)
 	for _, in := range p.openLocked() {
 		in.machine.Halted(err)
@@ -279,6 +285,7 @@ func (p *Pool) stop() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.stopped = true
+	p.updateLeadsLocked()
 	for _, in := range p.openLocked() {
 		p.stopLocked(in)
 	}

@@ -131,6 +131,6 @@ func (p *Pool) Dropped(tag uint64, o raftstore.Outcome) {
 	if about := p.proposals.take(tag); about.from != nil {
 		about.from.machine.Dropped(about.tag, o)
 	} else {
-		delete(p.changing, about.uid) // the caller polls, because a new proposal would be dropped at once too
+		p.endChange(about.uid) // the caller polls, because a new proposal would be dropped at once too
 	}
 }

@@ -11,8 +11,8 @@ import (
 )
 
 // snapshotFormat is the first number of a snapshot. Pool.leftAt follows, and then the uid, the name and the state of
-// Options.Own and of each member, in order of uid.
-const snapshotFormat = 1
+// Options.Own and of each member, in order of uid. No snapshot of a queue begins with it.
+const snapshotFormat = 0x71
 
 // closedState is the state of a closed member. It never changes.
 type closedState struct {
@@ -88,8 +88,8 @@ func (p *Pool) Snapshot() raftstore.BodySource {
 
 // stateLocked returns the state of a member, whether it is open or closed.
 func (p *Pool) stateLocked(m *member) raftstore.BodySource {
-	if m.closed != nil {
-		return m.closed
+	if closed := m.closed.Load(); closed != nil {
+		return closed
 	}
 	return p.open[m.uid].machine.Snapshot()
 }
@@ -181,16 +181,24 @@ func (p *Pool) Restore(src raftstore.Source) error {
 	for k, q := range s.queues[1:] {
 		members[k] = p.memberLocked(q.uid)
 		if members[k] == nil {
-			members[k] = &member{uid: q.uid, name: q.name, closed: emptyState}
+			members[k] = newMember(q.uid, q.name)
 		}
 	}
-	p.members = members
-	p.leftAt = s.leftAt
-	for _, in := range p.openLocked() {
-		if p.memberLocked(in.uid) == nil {
+	before := p.members
+	p.setMembers(func() {
+		p.members = members
+		p.leftAt = s.leftAt
+	})
+	for _, m := range before {
+		if p.memberLocked(m.uid) != nil {
+			continue
+		}
+		if in := p.open[m.uid]; in != nil {
 			p.stopLocked(in)
 		}
+		p.o.Left(m.uid)
 	}
+	defer p.o.Changed(ownUID)
 	for k, q := range s.queues[1:] {
 		if err := p.restoreLocked(members[k], q.state.(raftstore.PlainSnapshot)); err != nil {
 			return fmt.Errorf("queue %q: %w", q.name, err)
@@ -201,12 +209,13 @@ func (p *Pool) Restore(src raftstore.Source) error {
 
 // restoreLocked replaces the state of a member. A closed one opens, and closes again if it is small and idle.
 func (p *Pool) restoreLocked(m *member, state raftstore.PlainSnapshot) error {
-	if m.closed == nil {
+	closed := m.closed.Load()
+	if closed == nil {
 		p.open[m.uid].used = true
 		p.awaitLocked(p.open[m.uid])
 		return p.open[m.uid].machine.Restore(state)
 	}
-	if bytes.Equal(m.closed.encoded, state) {
+	if bytes.Equal(closed.encoded, state) {
 		return nil
 	}
 	in, err := p.startLocked(m, state)

@@ -19,22 +19,24 @@ import (
 type queueRow struct {
 	place
 	*control.Queue
+	replicas []control.Replica // of its group
 }
 
 // isListed reports whether a queue exists for AMQP clients.
 func isListed(q *control.Queue) bool {
-	return q.Metadata.DeletionTimestamp == 0 && !routing.IsOwnQueue(q.Metadata.Name)
+	return q.Metadata.DeletionTimestamp == 0 && !q.Spec.IsPool && !routing.IsOwnQueue(q.Metadata.Name)
 }
 
 // visibleQueues returns the queues that the caller may see in the request's virtual host, or in all.
 func (r *request) visibleQueues() []queueRow {
-	all := r.o.Node.Registry().Queues
+	reg := r.o.Node.Registry()
+	all := reg.Queues
 	rows := make([]queueRow, 0, len(all))
 	for i := range all {
 		q := &all[i]
 		p, inside := r.locate(q.Metadata.Name, q.Spec.VirtualHost)
 		if inside && isListed(q) && httpapi.MaySee(r.who, q.Metadata.Name) {
-			rows = append(rows, queueRow{p, q})
+			rows = append(rows, queueRow{p, q, reg.GroupRecord(q).Status.Placement})
 		}
 		r.pace.step()
 	}
@@ -49,8 +51,12 @@ func (r *request) findQueue() (row queueRow, _ error) {
 		return row, err
 	}
 	err := r.find("queue", func() bool {
-		row = queueRow{place{r.name, r.host, r.prefix}, r.storedQueue(full)}
-		return row.Queue != nil && isListed(row.Queue) && !r.isOfOuterHost(full, row.Spec.VirtualHost)
+		row = queueRow{place{r.name, r.host, r.prefix}, r.storedQueue(full), nil}
+		if row.Queue == nil {
+			return false
+		}
+		row.replicas = row.Status.Placement
+		return isListed(row.Queue) && !r.isOfOuterHost(full, row.Spec.VirtualHost)
 	})
 	return row, err
 }
@@ -217,8 +223,8 @@ func (v *queueView) of(row queueRow, r reading) *queue {
 	}
 	if q.Type != "classic" {
 		q.Leader = q.Node
-		for i := range row.Status.Placement {
-			if replica := &row.Status.Placement[i]; !replica.Learner {
+		for i := range row.replicas {
+			if replica := &row.replicas[i]; !replica.Learner {
 				q.Members = append(q.Members, cmp.Or(v.nodes[replica.Number], replica.Node))
 			}
 		}

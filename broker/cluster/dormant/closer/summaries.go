@@ -80,7 +80,7 @@ func (c *Closer) recordSummaries(before summaryStates) (_ summaryStates, idle []
 	c.backoffs.forgetOld(now)
 	states := make(summaryStates, len(before))
 	var summaries []*dormant.Summary
-	for _, q := range c.cluster.Queues.Unsorted() {
+	for _, q := range c.cluster.Queues.Groups() {
 		s, state := q.Group().Status(), before[q]
 		if state == nil {
 			state = new(summaryState)

@@ -74,7 +74,7 @@ func (s *Store) members(yield func(member) bool) {
 	for i := range s.reg.Queues {
 		q := &s.reg.Queues[i]
 		name := q.Metadata.Name
-		if q.Metadata.DeletionTimestamp == 0 && !routing.IsOwnQueue(name) &&
+		if q.Metadata.DeletionTimestamp == 0 && !q.Spec.IsPool && !routing.IsOwnQueue(name) &&
 			!yield(member{control.KindQueue, name, s.prefixOf(name, q.Spec.VirtualHost)}) {
 			return
 		}
