@@ -18,8 +18,8 @@ func newExport() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "export",
 		Short: "print the resources as manifests for any cluster",
-		Long: "Prints the clients, queues, exchanges, bindings and connectors as YAML that `apply` takes in one go, on\n" +
-			"any cluster. It has no messages; `backup` copies those.\n\n" +
+		Long: "Prints the clients, pools, queues, exchanges, bindings and connectors as YAML that `apply` takes in one\n" +
+			"go, on any cluster. It has no messages; `backup` copies those.\n\n" +
 			"What belongs to this cluster is left out: ids, versions, status, exclusive queues and the names of nodes.\n" +
 			"Standard error names the resources that this changes. What has stopped with a client's permissions stays\n" +
 			"stopped. An apply of the export removes no binding.",
@@ -27,7 +27,7 @@ func newExport() *cobra.Command {
 		Args:    cobra.NoArgs,
 	}
 	var o export.Options
-	cmd.Flags().IntVar(&o.Replicas, "replicas", 0, "give every queue `N` replicas; 0 keeps its own")
+	cmd.Flags().IntVar(&o.Replicas, "replicas", 0, "give every queue and pool `N` replicas; 0 keeps its own")
 	cmd.Flags().BoolVar(&o.Tokens, "tokens", false,
 		"keep the hashes of tokens and passwords, so that they work in both clusters")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {

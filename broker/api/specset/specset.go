@@ -10,6 +10,7 @@ import (
 // Set is resources that belong to no cluster.
 type Set struct {
 	Clients    []Resource[control.ClientSpec]
+	Pools      []Resource[control.PoolSpec]
 	Queues     []Resource[control.QueueSpec]
 	Exchanges  []Resource[ExchangeSpec]
 	Connectors []Resource[control.ConnectorSpec]

@@ -29,6 +29,8 @@ func (s *Set) write(out *bytes.Buffer, kind control.Kind) error {
 	switch kind {
 	case control.KindClient:
 		return writeAll(out, kind, s.Clients, control.ClientSpec.WithDefaults)
+	case control.KindPool:
+		return writeAll(out, kind, s.Pools, func(p control.PoolSpec) shortPoolSpec { return shortPoolSpec(p) })
 	case control.KindQueue:
 		return writeAll(out, kind, s.Queues, shorten)
 	case control.KindExchange:
@@ -71,8 +73,17 @@ func writeAll[Spec, Written any](out *bytes.Buffer, kind control.Kind, list []Re
 	return nil
 }
 
+// shortPoolSpec leaves out the fields that are open.
+type shortPoolSpec struct {
+	Replicas   int                   `json:"replicas,omitzero"`
+	Durability control.Durability    `json:"durability,omitzero"`
+	Placement  control.PlacementSpec `json:"placement,omitzero"`
+}
+
 // shortQueueSpec leaves out the defaults that the admin API shows. Its own fields hide those of QueueSpec.
 type shortQueueSpec struct {
+	Replicas   int                `json:"replicas,omitzero"`
+	Durability control.Durability `json:"durability,omitzero"`
 	control.QueueSpec
 	Limits        shortLimits           `json:"limits,omitzero"`
 	Placement     control.PlacementSpec `json:"placement,omitzero"`
@@ -87,7 +98,9 @@ type shortLimits struct {
 }
 
 func shorten(spec control.QueueSpec) shortQueueSpec {
-	short := shortQueueSpec{spec, shortLimits(spec.Limits), spec.Placement, spec.DrainDeadline}
+	short := shortQueueSpec{
+		spec.Replicas, spec.Durability, spec, shortLimits(spec.Limits), spec.Placement, spec.DrainDeadline,
+	}
 	if short.DrainDeadline == control.Duration(control.DrainDefault) {
 		short.DrainDeadline = 0
 	}

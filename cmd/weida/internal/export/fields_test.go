@@ -20,6 +20,7 @@ func checkFields[Spec any](t *testing.T, specOf func(*Snapshot) *Spec) {
 		s := &Snapshot{
 			Role:          control.AdminRole,
 			Clients:       []Item[control.ClientSpec]{{Name: "a"}},
+			Pools:         []Item[control.PoolSpec]{{Name: "a"}},
 			Queues:        []Item[control.QueueSpec]{{Name: "a"}},
 			Exchanges:     []Item[control.ExchangeSpec]{{Name: "a"}},
 			Connectors:    []Item[control.ConnectorSpec]{{Name: "a", Spec: control.ConnectorSpec{Queue: "a"}}},
@@ -53,6 +54,7 @@ func checkFields[Spec any](t *testing.T, specOf func(*Snapshot) *Spec) {
 
 func TestEveryFieldIsExportedOrNamed(t *testing.T) {
 	checkFields(t, func(s *Snapshot) *control.ClientSpec { return &s.Clients[0].Spec })
+	checkFields(t, func(s *Snapshot) *control.PoolSpec { return &s.Pools[0].Spec })
 	checkFields(t, func(s *Snapshot) *control.QueueSpec { return &s.Queues[0].Spec })
 	checkFields(t, func(s *Snapshot) *control.ExchangeSpec { return &s.Exchanges[0].Spec })
 	checkFields(t, func(s *Snapshot) *control.ConnectorSpec { return &s.Connectors[0].Spec })

@@ -18,7 +18,7 @@ const nodeKey = "node"
 
 // Options change an export.
 type Options struct {
-	Replicas int  // of every queue; 0 keeps each queue's own
+	Replicas int  // of every pool, and of every queue without one; 0 keeps their own
 	Tokens   bool // keep the hashes of the clients' tokens
 }
 
@@ -49,6 +49,7 @@ func (s *Snapshot) Portable(o Options) *Result {
 			"and bindings that its permissions cover; other clients' bindings pass to whoever applies them")
 	}
 	x.clients()
+	x.pools()
 	x.queues()
 	x.exchanges()
 	x.queueDefaults()
@@ -90,8 +91,32 @@ func (x *exporter) clients() {
 	}
 }
 
+// portableReplicas returns the replicas of a queue or a pool in the export. It notes the placement, which is left out.
+func portableReplicas[Spec any](x *exporter, kind control.Kind, it Item[Spec], own int, p control.PlacementSpec) int {
+	if len(p.Nodes) > 0 || p.PreferredLeader != "" {
+		x.note(kind, it.Name, "spec.placement is left out, because it names nodes")
+	}
+	if it.WantsReplicas {
+		own = 0
+	}
+	return cmp.Or(x.o.Replicas, own)
+}
+
+func (x *exporter) pools() {
+	for _, p := range x.from.Pools {
+		if p.Deleting {
+			x.note(control.KindPool, p.Name, "left out, because it is being deleted")
+			continue
+		}
+		spec := control.PoolSpec{Durability: p.Spec.Durability}
+		spec.Replicas = portableReplicas(x, control.KindPool, p, p.Spec.Replicas, p.Spec.Placement)
+		x.Pools = append(x.Pools, resource(x, control.KindPool, p, spec))
+	}
+}
+
 func (x *exporter) queues() {
 	var defaulted uint64
+	lacking := make(map[string]bool) // the pools that have a note
 	for _, q := range x.from.Queues {
 		switch {
 		case q.Spec.IsExclusive():
@@ -100,13 +125,17 @@ func (x *exporter) queues() {
 		case q.Deleting:
 			x.note(control.KindQueue, q.Name, "left out, because it is being deleted")
 			continue
-		case len(q.Spec.Placement.Nodes) > 0 || q.Spec.Placement.PreferredLeader != "":
-			x.note(control.KindQueue, q.Name, "spec.placement is left out, because it names nodes")
-		}
-		if q.WantsReplicas {
+		case q.Spec.Pool == "":
+			q.Spec.Replicas = portableReplicas(x, control.KindQueue, q, q.Spec.Replicas, q.Spec.Placement)
+			q.Spec.Placement = control.PlacementSpec{}
+		default: // it takes both from its pool
 			q.Spec.Replicas = 0
+			q.Spec.Durability = ""
+			if !x.exported[resourceID{control.KindPool, q.Spec.Pool}] && !lacking[q.Spec.Pool] {
+				lacking[q.Spec.Pool] = true
+				x.note(control.KindPool, q.Spec.Pool, "the export lacks it, so its queues apply only where it exists")
+			}
 		}
-		q.Spec.Placement, q.Spec.Replicas = control.PlacementSpec{}, cmp.Or(x.o.Replicas, q.Spec.Replicas)
 		x.Queues = append(x.Queues, resource(x, control.KindQueue, q, q.Spec))
 		if q.Defaulted {
 			defaulted++

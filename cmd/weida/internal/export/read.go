@@ -19,6 +19,7 @@ import (
 type Snapshot struct {
 	Role       string // of the caller
 	Clients    []Item[control.ClientSpec]
+	Pools      []Item[control.PoolSpec]
 	Queues     []Item[control.QueueSpec]
 	Exchanges  []Item[control.ExchangeSpec]
 	Connectors []Item[control.ConnectorSpec]
@@ -37,7 +38,7 @@ type Item[Spec any] struct {
 	Spec     Spec
 	// Defaulted says that a queue has values from its defaults.
 	Defaulted bool
-	// WantsReplicas says that a queue has stated no replicas, and has fewer than a larger cluster would give it.
+	// WantsReplicas says that a queue or a pool has stated no replicas, and would get more in a larger cluster.
 	WantsReplicas bool
 }
 
@@ -74,6 +75,8 @@ func Read(ctx context.Context, a *adminclient.Client) (*Snapshot, error) {
 		switch k.Kind {
 		case control.KindQueue, control.KindExchange:
 			continue
+		case control.KindPool:
+			s.Pools, err = list[control.PoolSpec](ctx, a, k.Kind)
 		case control.KindConnector:
 			s.Connectors, err = list[control.ConnectorSpec](ctx, a, k.Kind)
 		case control.KindClient:
@@ -98,7 +101,7 @@ func list[Spec any](ctx context.Context, a *adminclient.Client, kind control.Kin
 	items := make([]Item[Spec], len(resources))
 	for i, r := range resources {
 		items[i] = Item[Spec]{Name: r.Metadata.Name, Deleting: r.Metadata.DeletionTimestamp != 0, SetBy: r.Status.SetBy}
-		if kind == control.KindQueue {
+		if kind == control.KindQueue || kind == control.KindPool {
 			taken := adminclient.As[control.Queue](r).Status.Defaults
 			items[i].Defaulted = taken != nil && len(taken.Fields) > 0
 			items[i].WantsReplicas = taken != nil && taken.WantedReplicas > control.ReplicasUnknown
