@@ -70,8 +70,9 @@ func (s *devSetup) complete(o *dev.Options) (err error) {
 	}
 	for _, m := range all {
 		var spec control.QueueSpec
-		if m.Kind == control.KindQueue && json.Unmarshal(m.Spec, &spec) == nil && spec.Replicas > o.Largest.Replicas {
-			o.Largest = dev.Queue{Name: m.Name, Replicas: spec.Replicas}
+		hasReplicas := m.Kind == control.KindQueue || m.Kind == control.KindPool
+		if hasReplicas && json.Unmarshal(m.Spec, &spec) == nil && spec.Replicas > o.Largest.Replicas {
+			o.Largest = dev.Queue{Kind: m.Kind, Name: m.Name, Replicas: spec.Replicas}
 		}
 	}
 	if s.password != "" {

@@ -28,7 +28,8 @@ type (
 	}
 )
 
-// DescribeQuorum describes groups as their leaders see them. A group is status.ControlName or an status.QueueGroup.
+// DescribeQuorum describes groups as their leaders see them. A group is status.ControlName, a status.QueueGroup or a
+// status.PoolGroup.
 func (c *Client) DescribeQuorum(ctx context.Context, groups ...string) (*Quorum, error) {
 	r := post("/v1/quorum/describe", url.Values{"relay": {"1"}}, status.QuorumRequest{Groups: groups})
 	r.ReadOnly = true

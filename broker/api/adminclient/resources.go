@@ -39,8 +39,8 @@ type Resource struct {
 	Spec     json.RawMessage  `json:"spec"`
 	Status   control.Status   `json:"status"`
 
-	Live     *status.Live              `json:"-"`        // of a queue or a delayed exchange whose leader answers
-	Leader   string                    `json:"-"`        // of a queue: the node's name, or "" if it is unknown
+	Live     *status.Live              `json:"-"`        // of a queue, a pool or a delayed exchange whose leader answers
+	Leader   string                    `json:"-"`        // of a queue or a pool: the node's name, or "" if it is unknown
 	Activity *status.ConnectorActivity `json:"activity"` // of a connector to another broker
 
 	// The response to a change sets these fields.
@@ -56,7 +56,7 @@ func (r *Resource) UnmarshalJSON(b []byte) error {
 		return err
 	}
 	r.keep(b)
-	if r.Kind != control.KindQueue && r.Kind != control.KindExchange {
+	if r.Kind != control.KindQueue && r.Kind != control.KindExchange && r.Kind != control.KindPool {
 		return nil
 	}
 	var queue struct {
@@ -101,6 +101,13 @@ func As[T any](r *Resource) *T {
 	v := new(T)
 	_ = json.Unmarshal(r.JSON, v) // it decodes all that it can
 	return v
+}
+
+// PoolOf returns the pool that the spec of a queue names, or "".
+func PoolOf(spec json.RawMessage) string {
+	var named struct{ Pool string }
+	_ = json.Unmarshal(spec, &named) // the node refuses an invalid spec
+	return named.Pool
 }
 
 // summary describes a resource in one line, for an error message.
@@ -167,6 +174,10 @@ func (c *Client) ListWith(ctx context.Context, kind control.Kind, o ListOptions)
 		query.Set("delays", "0")
 	}
 	items, version, err = pages[*Resource](ctx, c, Path(kind, ""), query)
+	refused, ok := errors.AsType[*Error](err)
+	if ok && kind == control.KindPool && refused.Cause == status.CauseUnknownPath {
+		return nil, 0, nil // a cluster with a node of the previous release has no pools
+	}
 	for _, r := range items {
 		if err := r.check(); err != nil {
 			return nil, 0, &BadResponseError{c.Address(), err}

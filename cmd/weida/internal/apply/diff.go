@@ -18,11 +18,12 @@ type Differ struct {
 	// Warn gets the warnings about a change.
 	Warn   func(text string)
 	binder *binder
+	pools  Pools
 }
 
-// NewDiffer returns a Differ that lets a binding lead to any resource of the input.
+// NewDiffer returns a Differ that lets a binding lead to any resource of the input, and a queue join its pools.
 func NewDiffer(a *adminclient.Client, input []*adminclient.Manifest) Differ {
-	return Differ{Warn: func(string) {}, binder: newDryBinder(a, input)}
+	return Differ{Warn: func(string) {}, binder: newDryBinder(a, input), pools: PoolsOf(input)}
 }
 
 // Diff returns how a manifest would change its resource, as a unified diff of the spec. It returns "" for no change. Of
@@ -34,7 +35,7 @@ func (d Differ) Diff(ctx context.Context, m *adminclient.Manifest) (string, erro
 	if err != nil && !adminclient.HasCode(err, wire.NoSuchResource) {
 		return "", err
 	}
-	would, err := put(ctx, a, m, control.Apply, adminclient.ChangeOptions{DryRun: true, CutHistory: d.CutHistory})
+	would, err := d.pools.put(ctx, a, m, control.Apply, adminclient.ChangeOptions{DryRun: true, CutHistory: d.CutHistory})
 	var changes bindingChanges
 	if err == nil && bindings != nil {
 		changes, err = d.binder.plan(ctx, m.Name, now != nil, bindings)

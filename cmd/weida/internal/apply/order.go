@@ -52,7 +52,7 @@ func hasRoutes(m *adminclient.Manifest) bool {
 func inOrder(ctx context.Context, a *adminclient.Client, all []*adminclient.Manifest) (
 	early, late []*adminclient.Manifest,
 ) {
-	early = targetsFirst(definitionsFirst(all))
+	early = targetsFirst(definitionsFirst(poolsFirst(all)))
 	waits := presentFor(ctx, a, all).rerouting(all)
 	isLate := func(m *adminclient.Manifest) bool { return waits[m] }
 	late = definitionsFirst(lists.Filter(alongRoutes(early, bindingsOf), isLate))
@@ -174,7 +174,8 @@ func definitionsFirst(all []*adminclient.Manifest) []*adminclient.Manifest {
 }
 
 // targetsFirst moves a dead-letter queue with one replica before a queue that names it and states no replicas. That
-// queue would otherwise get three, and its dead-letter queue would be refused as too weak.
+// queue would otherwise get three, and its dead-letter queue would be refused as too weak. A dead-letter queue in a
+// pool may have one replica too.
 func targetsFirst(all []*adminclient.Manifest) (sorted []*adminclient.Manifest) {
 	specs, byName := make(map[*adminclient.Manifest]*control.QueueSpec), make(map[string]*adminclient.Manifest)
 	for _, m := range slices.Backward(all) {
@@ -186,7 +187,7 @@ func targetsFirst(all []*adminclient.Manifest) (sorted []*adminclient.Manifest) 
 	placed := make(map[*adminclient.Manifest]bool)
 	for _, m := range all {
 		chain := []*adminclient.Manifest{m}
-		for spec := specs[m]; spec != nil && spec.Replicas == 0 && len(spec.Placement.Nodes) == 0; {
+		for spec := specs[m]; spec != nil && spec.Pool == "" && spec.Replicas == 0 && len(spec.Placement.Nodes) == 0; {
 			next := byName[spec.Delivery.DeadLetterQueue]
 			if next == nil || slices.Contains(chain, next) {
 				break
@@ -194,7 +195,8 @@ func targetsFirst(all []*adminclient.Manifest) (sorted []*adminclient.Manifest) 
 			chain = append(chain, next)
 			spec = specs[next]
 		}
-		if end := specs[chain[len(chain)-1]]; end == nil || cmp.Or(end.Replicas, len(end.Placement.Nodes)) != 1 {
+		end := specs[chain[len(chain)-1]]
+		if end == nil || (end.Pool == "" && cmp.Or(end.Replicas, len(end.Placement.Nodes)) != 1) {
 			chain = chain[:1]
 		}
 		for _, one := range slices.Backward(chain) {

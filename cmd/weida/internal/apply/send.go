@@ -13,6 +13,7 @@ import (
 	"weida/broker/api/adminclient"
 	"weida/broker/api/status"
 	"weida/broker/control"
+	"weida/broker/rabbit/definitions"
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/passwords"
 )
@@ -174,9 +175,13 @@ func consentOf(ctx context.Context, m *adminclient.Manifest) context.Context {
 func sendSpecs(ctx context.Context, a *adminclient.Client, all []*adminclient.Manifest, verb control.Verb,
 	o adminclient.ChangeOptions, show func(*adminclient.Manifest, reply) bool,
 ) {
+	pools, repeats := PoolsOf(all), make(map[definitions.Place]int)
+	for _, m := range all {
+		repeats[PlaceOf(m)]++
+	}
 	putSpec := func(m *adminclient.Manifest) (*adminclient.Resource, error) {
 		m, _ = splitBindings(m)
-		return put(consentOf(ctx, m), a, m, verb, o)
+		return pools.put(consentOf(ctx, m), a, m, verb, o)
 	}
 	for len(all) > 0 {
 		var again []*adminclient.Manifest
@@ -187,8 +192,7 @@ func sendSpecs(ctx context.Context, a *adminclient.Client, all []*adminclient.Ma
 			sent += len(next)
 			for i, x := range sendBatch(next, putSpec) {
 				m := next[i]
-				sameName := func(o *adminclient.Manifest) bool { return o != m && o.Kind == m.Kind && o.Name == m.Name }
-				if !o.DryRun && DependsOnOrder(x.err) && !slices.ContainsFunc(all, sameName) {
+				if !o.DryRun && DependsOnOrder(x.err) && repeats[PlaceOf(m)] == 1 {
 					again = append(again, m)
 					refusals = append(refusals, x)
 					continue
@@ -285,9 +289,14 @@ func sendBatch[T any](list []T, ask func(T) (*adminclient.Resource, error)) []re
 func (r *reply) notTaken() bool { return adminclient.HasCode(r.err, wire.NotCommitted) }
 
 // DependsOnOrder reports whether a queue was refused because of another queue's present spec: one of the two is the
-// other's dead-letter queue. A later resource of the same command may change that queue.
+// other's dead-letter queue. A later resource of the same command may change that queue. The same holds for the
+// replicas of a pool, and so for a queue that does not fit its pool yet.
 func DependsOnOrder(err error) bool {
 	refused, ok := errors.AsType[*adminclient.Error](err)
-	return ok && refused.Code == wire.InvalidResource &&
-		(refused.Field == "spec.delivery.deadLetterQueue" || refused.Cause == status.CauseDeadLetterTooWeak)
+	if !ok || refused.Code != wire.InvalidResource {
+		return false
+	}
+	ofPool := refused.Now != nil && refused.Now.Kind == control.KindPool
+	return refused.Field == "spec.delivery.deadLetterQueue" || refused.Cause == status.CauseDeadLetterTooWeak ||
+		refused.Field == FieldPool || (ofPool && refused.Field == "spec.replicas")
 }

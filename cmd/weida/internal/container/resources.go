@@ -104,9 +104,9 @@ func (s *settings) readManifests(named []string) ([]*adminclient.Manifest, error
 	return all, nil
 }
 
-// fitToOneNode lowers a queue's replicas, so that the manifests of a cluster apply as they are.
+// fitToOneNode lowers the replicas of a queue or a pool, so that the manifests of a cluster apply as they are.
 func (s *settings) fitToOneNode(m *adminclient.Manifest) error {
-	if m.Kind != control.KindQueue {
+	if m.Kind != control.KindQueue && m.Kind != control.KindPool {
 		return nil
 	}
 	var spec control.QueueSpec

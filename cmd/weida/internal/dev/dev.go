@@ -53,6 +53,7 @@ type Options struct {
 
 // Queue is a queue that needs a number of nodes.
 type Queue struct {
+	Kind     control.Kind // Queue or Pool
 	Name     string
 	Replicas int
 }
@@ -68,7 +69,7 @@ func Run(ctx context.Context, o Options) error {
 	}
 	if q := o.Largest; q.Replicas > n {
 		return fmt.Errorf("%s has %d replicas, which need %[2]d nodes, and dev runs %d; nothing was started; lower its "+
-			"replicas, or use --nodes %[2]d with a new --data", wording.Resource(control.KindQueue, q.Name), q.Replicas, n)
+			"replicas, or use --nodes %[2]d with a new --data", wording.Resource(q.Kind, q.Name), q.Replicas, n)
 	}
 	if why := mount.VolatileAt(o.Dir); why != "" {
 		o.volatile = true

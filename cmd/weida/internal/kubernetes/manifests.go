@@ -2,6 +2,7 @@ package kubernetes
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -105,6 +106,8 @@ func (r *Release) tryManifests(ctx context.Context, all []*adminclient.Manifest,
 func lasts(kind control.Kind, err error, changed map[control.Kind]bool) bool {
 	refusal, ok := errors.AsType[*adminclient.Error](err)
 	switch {
+	case ok && refusal.Field == apply.FieldPool:
+		return !changed[control.KindPool]
 	case !ok || apply.DependsOnOrder(err) || refusal.Field == "spec.policy.node":
 		return false
 	case refusal.Code == wire.OverQuota:
@@ -116,12 +119,13 @@ func lasts(kind control.Kind, err error, changed map[control.Kind]bool) bool {
 	return refusal.Code == wire.InvalidResource || refusal.Code == wire.NoSuchResource
 }
 
-// queueSpecs returns the specs of the queues among the manifests, by name.
+// queueSpecs returns the specs of the queues among the manifests, by name. Each has the replicas of its pool.
 func queueSpecs(all []*adminclient.Manifest) map[string]control.QueueSpec {
-	specs := make(map[string]control.QueueSpec)
+	specs, pools := make(map[string]control.QueueSpec), apply.PoolsOf(all)
 	for _, m := range all {
 		var spec control.QueueSpec
 		if m.Kind == control.KindQueue && json.Unmarshal(m.Spec, &spec) == nil {
+			spec.Replicas = cmp.Or(spec.Replicas, pools[spec.Pool].Replicas)
 			specs[m.Name] = spec
 		}
 	}
@@ -139,10 +143,15 @@ func checkDeadLetterQueues(all []*adminclient.Manifest) error {
 	return nil
 }
 
-// checkBoundQueues refuses, for a new cluster, a binding to a queue that no manifest creates.
+// checkBoundQueues refuses, for a new cluster, a binding to a queue that no manifest creates. It does so for the pool
+// of a queue too.
 func checkBoundQueues(all []*adminclient.Manifest) error {
-	specs := queueSpecs(all)
+	specs, pools := queueSpecs(all), apply.PoolsOf(all)
 	for _, m := range all {
+		pool := adminclient.PoolOf(m.Spec)
+		if _, ok := pools[pool]; !ok && pool != "" {
+			return fmt.Errorf("manifests: queue/%s is in pool/%s, which no manifest creates", m.Name, pool)
+		}
 		var spec specset.ExchangeSpec
 		if m.Kind != control.KindExchange || json.Unmarshal(m.Spec, &spec) != nil {
 			continue

@@ -1,6 +1,7 @@
 package kubernetes
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -70,8 +71,9 @@ func (r *Release) checkQueuesFit(ctx context.Context, members []status.Member) e
 		return err
 	}
 	defer api.Close()
-	queues, err := api.Queues(ctx, adminclient.ListOptions{Local: true})
-	if err != nil {
+	pools, _, poolsErr := api.ListWith(ctx, control.KindPool, adminclient.ListOptions{Local: true})
+	queues, _, err := api.ListWith(ctx, control.KindQueue, adminclient.ListOptions{Local: true})
+	if err := cmp.Or(poolsErr, err); err != nil {
 		return err
 	}
 	pinsLeaving := func(pin string) bool {
@@ -80,13 +82,15 @@ func (r *Release) checkQueuesFit(ctx context.Context, members []status.Member) e
 		})
 	}
 	var obstacles []error
-	for i := range queues {
-		switch name, spec := queues[i].Metadata.Name, &queues[i].Spec; {
+	for _, it := range slices.Concat(pools, queues) {
+		name := wording.Resource(it.Kind, it.Metadata.Name)
+		switch spec := &adminclient.As[control.Queue](it).Spec; { // a pool has these fields too
+		case spec.Pool != "":
 		case spec.Replicas > r.Replicas:
-			obstacles = append(obstacles, fmt.Errorf("removeNodes: queue/%s has %d replicas; lower that first", name,
+			obstacles = append(obstacles, fmt.Errorf("removeNodes: %s has %d replicas; lower that first", name,
 				spec.Replicas))
 		case slices.ContainsFunc(spec.Placement.Nodes, pinsLeaving):
-			obstacles = append(obstacles, fmt.Errorf("removeNodes: queue/%s is pinned to such a node; change its "+
+			obstacles = append(obstacles, fmt.Errorf("removeNodes: %s is pinned to such a node; change its "+
 				"spec.placement first", name))
 		}
 	}

@@ -72,7 +72,7 @@ func TestParseManifests(t *testing.T) {
 		},
 		{"twice", "kind: Queue\nmetadata: {name: a}\nspec: {replicas: 1, replicas: 2}\n", 0, []string{"already defined"}},
 		{"no kind", "metadata: {name: a}\n", 0, []string{
-			`[1:1] kind is ""; the kinds are Queue, Exchange, Connector, Client`,
+			`[1:1] kind is ""; the kinds are Pool, Queue, Exchange, Connector, Client`,
 			" and " + kinds.Applied[len(kinds.Applied)-1].Name(),
 		}},
 		{"no name", "kind: Queue\nspec: {}\n", 0, []string{"metadata.name is missing"}},

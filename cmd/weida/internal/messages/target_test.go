@@ -74,7 +74,7 @@ var targetPolicies = map[string]targetPolicy{
 // harmlessFields make no queue drop a message by themselves. Two of them refuse single messages.
 var harmlessFields = strings.Fields(`Replicas Placement.Nodes Placement.PreferredLeader DrainDeadline Compression
 	Limits.MessageBytes Limits.GroupMessages Deduplication.Keys Deduplication.Window VirtualHost OmitDeliveryCount
-	Delays Restoring DeclaredArguments Policies
+	Delays Restoring DeclaredArguments Policies Pool
 	DeleteOnCancel IgnoredArguments AcceptedArguments PriorityLevels Delivery.Backoff.Initial Delivery.Backoff.Max
 	Delivery.AckTimeout Delivery.SingleActiveConsumer Delivery.DeadLetterRoutingKey Delivery.DeadLetterEmptyKey
 	Delivery.GroupConcurrency Delivery.KeepUnroutable Delivery.FailedRetryDelay Delivery.ReturnedRetryDelay
