@@ -18,9 +18,9 @@ func newBackup() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "backup --out FILE|-",
 		Short: "copy the resources and unsettled messages to a file",
-		Long: "Copies the queues, exchanges, bindings, connectors and clients of a running cluster, and every message\n" +
-			"that is unsettled or in a history. Producers and consumers go on meanwhile. The file appears only when it\n" +
-			"is complete and flushed. It needs a key with the role admin.\n\n" +
+		Long: "Copies the pools, queues, exchanges, bindings, connectors and clients of a running cluster, and every\n" +
+			"message that is unsettled or in a history. Producers and consumers go on meanwhile. The file appears only\n" +
+			"when it is complete and flushed. It needs a key with the role admin.\n\n" +
 			"With --out -, it collects the backup in $TMPDIR and then copies it to standard output. The report goes\n" +
 			"to standard error.",
 		Example: "  weida backup --out cluster.backup\n  weida backup --out orders.backup --queue orders --force",
@@ -54,7 +54,7 @@ func newBackup() *cobra.Command {
 // selectionFlags adds --queue and --skip-queue.
 func selectionFlags(cmd *cobra.Command, s *backup.Selection) {
 	cmd.Flags().StringArrayVar(&s.Only, "queue", nil,
-		"take only this `QUEUE`, its connectors and its bindings; may be repeated")
+		"take only this `QUEUE`, its pool, its connectors and its bindings; may be repeated")
 	cmd.Flags().StringArrayVar(&s.Skip, "skip-queue", nil,
 		"leave out this `QUEUE`, its connectors and its bindings; may be repeated")
 }

@@ -40,7 +40,8 @@ func newRestore() *cobra.Command {
 	f := cmd.Flags()
 	f.BoolVar(&r.DryRun, "dry-run", false, "verify the file and check the cluster, and change nothing")
 	f.BoolVar(&r.VerifyOnly, "verify-only", false, "verify the file and list its contents; needs no cluster")
-	f.BoolVar(&r.Adapt, "adapt", false, "lower replica counts to fit the cluster, and drop pins to nodes that it lacks")
+	f.BoolVar(&r.Adapt, "adapt", false,
+		"lower replica counts to fit the cluster, drop pins to nodes that it lacks, and accept a weaker pool")
 	f.BoolVar(&r.Majority, "majority", false, "wait for a majority of each queue's replicas instead of all")
 	f.BoolVar(&r.SkipConnectors, "skip-connectors", false, "create no connectors")
 	f.BoolVar(&r.SkipClients, "skip-clients", false, "create no clients")

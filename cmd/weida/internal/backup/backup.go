@@ -247,6 +247,8 @@ func (b *backupRun) resources(ctx context.Context, report *Report) (queues, othe
 			switch {
 			case k == control.KindExchange: // its bindings decide whether it is selected
 				others = append(others, it)
+			case k == control.KindPool && it.Metadata.DeletionTimestamp == 0: // its queues decide
+				others = append(others, it)
 			case !b.Selection.takes(resourceOf(it)) && (k != control.KindQueue || !b.takesDelays(it)):
 			case it.Metadata.DeletionTimestamp != 0 && b.takesDelays(it): // its exchange was deleted
 			case it.Status.Destroying || k != control.KindQueue && it.Metadata.DeletionTimestamp != 0:
@@ -258,7 +260,7 @@ func (b *backupRun) resources(ctx context.Context, report *Report) (queues, othe
 			}
 		}
 	}
-	return queues, others, b.Selection.check(names, "the cluster")
+	return queues, b.selectPools(queues, others), b.Selection.check(names, "the cluster")
 }
 
 // listCurrent lists resources. If current is set, the node first catches up with the control group's leader.

@@ -35,7 +35,7 @@ type RestoreOptions struct {
 	NoFinish       bool          // a cluster that replaces a lost one goes on refusing applications
 	DryRun         bool          // verify the file and check the cluster
 	VerifyOnly     bool          // verify the file
-	Adapt          bool          // lower replica counts to fit the cluster, and drop pins to nodes that it lacks
+	Adapt          bool          // lower replica counts to fit the cluster, drop unknown pins, accept a weaker pool
 	Majority       bool          // wait for a majority of each queue's replicas instead of all
 	Timeout        time.Duration // how long a queue may be unavailable
 }
@@ -127,7 +127,7 @@ func (r *restoreRun) choose(b *archive.Backup) error {
 	var names []string
 	queues, others := b.Queues, b.Resources
 	b.Queues, b.Resources = nil, nil
-	routes := newSkippedRoutes(r.Selection, others)
+	routes, pools := newSkippedRoutes(r.Selection, others), make(map[string]bool)
 	for _, q := range queues {
 		names = append(names, q.Name)
 		takes := r.Selection.takes(q.Resource)
@@ -139,6 +139,7 @@ func (r *restoreRun) choose(b *archive.Backup) error {
 		}
 		if takes {
 			b.Queues = append(b.Queues, q)
+			pools[adminclient.PoolOf(q.Spec)] = true
 		}
 	}
 	for i := 0; r.SkipHistory && i < len(b.Queues); i++ {
@@ -149,7 +150,7 @@ func (r *restoreRun) choose(b *archive.Backup) error {
 	for _, other := range others {
 		kind := control.Kind(other.Kind)
 		skipped := r.SkipConnectors && kind == control.KindConnector || r.SkipClients && kind == control.KindClient
-		taken := r.Selection.takes(other)
+		taken := r.Selection.takes(other) || (kind == control.KindPool && pools[other.Name])
 		if kind == control.KindExchange {
 			taken = !r.SkipExchanges && r.Selection.narrow(&other)
 		}
@@ -171,8 +172,8 @@ func listContents(report *Report, b *archive.Backup) {
 	}
 }
 
-// execute creates the definitions and the queues, loads the messages, and then creates the other resources. Connectors
-// come after the bindings, because a source may publish to an exchange at once.
+// execute creates the pools, the definitions and the queues, loads the messages, and then creates the other resources.
+// Connectors come after the bindings, because a source may publish to an exchange at once.
 func (r *restoreRun) execute(ctx context.Context, steps []*restoreStep) error {
 	var records, queues, others, last []*restoreStep
 	var total uint64
@@ -183,7 +184,7 @@ func (r *restoreRun) execute(ctx context.Context, steps []*restoreStep) error {
 		case slices.Contains(late, s):
 		case s.queue != nil:
 			queues, total = append(queues, s), total+s.queue.Bytes
-		case s.manifest.Kind == control.KindDefinition:
+		case s.manifest.Kind == control.KindDefinition, s.manifest.Kind == control.KindPool:
 			records = append(records, s)
 		case kinds.Of(s.manifest.Kind).RestoredLast:
 			last = append(last, s)

@@ -30,6 +30,8 @@ type restoreStep struct {
 	bindings []control.Binding     // of an exchange: those to add
 	copies   restoredCopies        // of a queue, once all queues exist
 	progress *archive.Progress     // of a source, if the backup has it
+	pool     *restoreStep          // of a queue that has one
+	members  []*restoreStep        // of a pool: its queues
 	notes    []string
 	harms    []status.Harm // of its creation; they are among the notes
 	// earlyFor is a queue that can get this one's dead letters before it is loaded, which happens only in a cycle.
@@ -91,17 +93,19 @@ type restorePlanner struct {
 	draining   int             // nodes, which take a minority of a new queue's replicas if the members are too few
 	silent     map[string]bool // fingerprints of those of them that do not answer
 	filled     map[string]bool // the queues that have messages in the backup
+	tried      map[string]bool // the specs of pooled queues that have had a dry run
 	resumed    bool            // a queue that was checked has messages from an earlier run
 	bodyTaken  int64           // the largest body that the node is known to take, in bytes
 }
 
-// plan returns the steps of a restore: the queues first and the connectors last. Its error lists every obstacle.
+// plan returns the steps of a restore: the pools and the queues first, and the connectors last. Its error lists every
+// obstacle.
 func (r *restoreRun) plan(ctx context.Context, b *archive.Backup) ([]*restoreStep, error) {
 	r.format = b.Version
 	r.existing = make(map[string]*adminclient.Resource)
 	p := &restorePlanner{
 		restoreRun: r, nodes: make(map[string]bool),
-		silent: make(map[string]bool), filled: make(map[string]bool),
+		silent: make(map[string]bool), filled: make(map[string]bool), tried: make(map[string]bool),
 	}
 	if err := p.survey(ctx); err != nil {
 		return nil, err
@@ -117,10 +121,13 @@ func (r *restoreRun) plan(ctx context.Context, b *archive.Backup) ([]*restoreSte
 		p.filled[q.Name] = q.Messages > 0
 	}
 	sortTargetsFirst(steps)
+	steps = append(p.poolSteps(b.Resources, steps), steps...)
 	for _, other := range b.Resources {
-		if s := p.step(other, nil); kinds.Of(s.manifest.Kind).RestoredLast {
+		switch s := p.step(other, nil); {
+		case s.manifest.Kind == control.KindPool:
+		case kinds.Of(s.manifest.Kind).RestoredLast:
 			last = append(last, s)
-		} else {
+		default:
 			steps = append(steps, s)
 		}
 	}
@@ -130,7 +137,7 @@ func (r *restoreRun) plan(ctx context.Context, b *archive.Backup) ([]*restoreSte
 	}
 	var obstacles []error
 	for _, s := range steps {
-		err := p.check(ctx, s)
+		err := cmp.Or(p.check(ctx, s), p.alignMembers(s))
 		if err == nil && s.delays() && s.left() > 0 {
 			err = p.checkRepeats(ctx, s, b)
 		}
@@ -226,7 +233,9 @@ func (p *restorePlanner) check(ctx context.Context, s *restoreStep) (err error) 
 		s.manifest.Spec, err = withRestoring(s.manifest.Spec, true)
 	}
 	if err == nil && s.existing == nil {
-		_, err = p.api.Create(ctx, s.manifest, adminclient.ChangeOptions{DryRun: true, IgnoreQuotas: p.quotas})
+		if m := p.trial(s); m != nil {
+			_, err = p.api.Create(ctx, m, adminclient.ChangeOptions{DryRun: true, IgnoreQuotas: p.quotas})
+		}
 	}
 	if err == nil {
 		err = p.checkInterrupted(ctx, s)
@@ -246,6 +255,8 @@ func (p *restorePlanner) fit(s *restoreStep) error {
 	switch {
 	case s.queue != nil:
 		return changeSpec(s, p.fitQueue)
+	case s.manifest.Kind == control.KindPool:
+		return changeSpec(s, p.fitPool)
 	case s.manifest.Kind == control.KindConnector:
 		return changeSpec(s, p.fitConnector)
 	}
@@ -282,7 +293,7 @@ func (p *restorePlanner) nodesFor(replicas int) int {
 
 // fitQueue checks that the cluster can place a queue. With --adapt it changes the spec instead of failing.
 func (p *restorePlanner) fitQueue(s *restoreStep, spec *control.QueueSpec) (changed bool, err error) {
-	if spec.Replicas > p.nodesFor(spec.Replicas) {
+	if spec.Pool == "" && spec.Replicas > p.nodesFor(spec.Replicas) {
 		if !p.Adapt {
 			return false, fmt.Errorf("it has %d replicas, and the cluster has %s to place them on; add or undrain "+
 				"nodes, or pass --adapt to create it with fewer replicas", spec.Replicas,
@@ -460,7 +471,11 @@ func (p *restorePlanner) checkNodeLimit(ctx context.Context, s *restoreStep) err
 		return nil
 	}
 	probe := *s.manifest
-	probe.Spec = fmt.Appendf(nil, `{"limits":{"messageBytes":%d}}`, s.queue.Largest)
+	spec := control.QueueSpec{Limits: control.QueueLimits{MessageBytes: uint64(s.queue.Largest)}}
+	if s.existing != nil {
+		spec.Pool = adminclient.PoolOf(s.existing.Spec)
+	}
+	probe.Spec = adminclient.NewManifest(probe.Kind, probe.Name, spec).Spec
 	_, err := p.api.Apply(ctx, &probe, adminclient.ChangeOptions{DryRun: true})
 	if refused, ok := errors.AsType[*adminclient.Error](err); ok {
 		if refused.Field != "spec.limits.messageBytes" {
@@ -482,7 +497,7 @@ func (p *restorePlanner) checkTogether(steps []*restoreStep) (obstacles []error)
 	registry.Apply(1, control.Command{Raise: &control.Raise{To: control.MaxClusterVersion}})
 	create := func(kind control.Kind, name string, spec json.RawMessage, taken *control.TakenDefaults) *control.Error {
 		m := control.Mutation{Verb: control.Create, Kind: kind, Name: name, At: 1, IgnoreQuotas: true}
-		if taken != nil {
+		if taken != nil && kind == control.KindQueue {
 			m.Defaults = &control.TakeDefaults{Restored: taken}
 		}
 		if kinds.DecodeSpec(&m, spec) != nil {
@@ -531,18 +546,22 @@ func (p *restorePlanner) noteSetters(steps []*restoreStep) {
 // checkReplicasAnswer returns why a queue's messages could not get the evidence that the restore asks for.
 func (p *restorePlanner) checkReplicasAnswer(s *restoreStep, replicas int) error {
 	answering := min(p.nodesFor(replicas)-len(p.silent), replicas)
-	if s.existing != nil {
+	group := s.existing
+	if group == nil && s.pool != nil {
+		group = s.pool.existing
+	}
+	if group != nil {
 		answering = replicas
-		for _, r := range s.existing.Status.Placement {
+		for _, r := range group.Status.Placement {
 			if p.silent[r.Node] {
 				answering--
 			}
 		}
 	}
 	switch {
-	case answering >= replicas || p.Majority && s.existing != nil && answering > replicas/2:
+	case answering >= replicas || p.Majority && group != nil && answering > replicas/2:
 		return nil
-	case s.existing != nil && answering > replicas/2:
+	case group != nil && answering > replicas/2:
 		return errors.New("the node of a replica does not answer; bring it back, or pass --majority")
 	}
 	return fmt.Errorf("it has %s, and only %d can be on nodes that answer; bring the nodes back",

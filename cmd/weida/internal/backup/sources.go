@@ -24,8 +24,11 @@ func (b *backupRun) sourceProgress(ctx context.Context, it *adminclient.Resource
 	*archive.Progress, error,
 ) {
 	spec := specOf[control.ConnectorSpec](it.Spec)
+	if it.Kind != control.KindConnector || spec.Direction != "source" {
+		return nil, nil
+	}
 	i := slices.IndexFunc(queues, func(q *adminclient.Resource) bool { return q.Metadata.Name == spec.Queue })
-	if it.Kind != control.KindConnector || spec.Direction != "source" || i < 0 || neverPlaced(queues[i]) {
+	if i < 0 || neverPlaced(queues[i]) {
 		return nil, nil
 	}
 	producers, err := b.api.Users(ctx, spec.Queue, status.Producers)
