@@ -145,8 +145,7 @@ func (p *poolReplica) use(uid uint64) (*engine.Queue, error) {
 	r := p.replicas
 	q := p.Use(uid)
 	if q == nil {
-		r.registry.Wake(uid) // a recovery may have lost its join
-		return nil, nil
+		return nil, p.rejoin(uid)
 	}
 	p.serving.Lock()
 	defer p.serving.Unlock()
@@ -171,6 +170,17 @@ func (p *poolReplica) use(uid uint64) (*engine.Queue, error) {
 		q.SetReady()
 	}
 	return q, nil
+}
+
+// rejoin proposes the join of a queue that has been ready, because a recovery has lost it. It does not wake the
+// reconciler, which would make the waiting request ask again at once.
+func (p *poolReplica) rejoin(uid uint64) (err error) {
+	p.replicas.registry.Read(func(s *control.State) {
+		if k, _ := s.QueueOf(uid); p.Leads() && k.Status.ObservedGeneration > 0 && !k.Status.Destroying {
+			_, err = p.Join(uid, k.Metadata.Name, s.Version(), true)
+		}
+	})
+	return err
 }
 
 // closeIdleMembers closes the idle members of all pools from time to time, until ctx ends.
