@@ -246,9 +246,8 @@ func TestResourcesSurviveJSON(t *testing.T) {
 	q, m := filled[Queue](), filled[Mutation]()
 	for _, spec := range []*QueueSpec{&q.Spec, m.Queue} {
 		spec.IsPool = false
-		spec.Pool = ""
 	}
-	for _, v := range []any{q, filled[Connector](), filled[Exchange](), m} {
+	for _, v := range []any{q, filled[Connector](), filled[Exchange](), filled[Pool](), m} {
 		b, err := json.Marshal(v)
 		if err != nil {
 			t.Fatal(err)

@@ -126,7 +126,11 @@ func (s *State) growQueues(c Command, nodes, replicas int, res *Result) {
 	case q.Metadata.UID == s.version && q.Spec.Delivery.DeadLetterQueue != "" &&
 		s.queues[q.Spec.Delivery.DeadLetterQueue] == nil:
 	default:
-		everywhere = s.growAll(s.withSources(q.Metadata.Name), res) && replicas > 0
+		queues := s.withSources(q.Metadata.Name)
+		if !q.HasGroup() && replicas > 0 { // its former route may have kept the pool from growing
+			queues = append(queues, s.pool(q.Spec.Pool))
+		}
+		everywhere = s.growAll(queues, res) && replicas > 0
 	}
 	if everywhere {
 		s.growAll(s.ordered, res)

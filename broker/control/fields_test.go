@@ -65,8 +65,7 @@ func fieldVersions() map[string]uint32 {
 func specOf(t *testing.T, parts ...string) *QueueSpec {
 	var spec struct {
 		QueueSpec
-		IsPool bool // these two have no JSON in a QueueSpec
-		Pool   string
+		IsPool bool // it has no JSON in a QueueSpec
 	}
 	for _, part := range parts {
 		if err := json.Unmarshal([]byte(part), &spec); err != nil {
@@ -74,7 +73,6 @@ func specOf(t *testing.T, parts ...string) *QueueSpec {
 		}
 	}
 	spec.QueueSpec.IsPool = spec.IsPool
-	spec.QueueSpec.Pool = spec.Pool
 	return &spec.QueueSpec
 }
 

@@ -331,7 +331,7 @@ func (r *LeaderReconciler) node(t *task, n *Node, s *State) outcome {
 			break
 		}
 		if why := plan.whyStays(q, n); why != "" {
-			return blocked("queue", q.Metadata.Name, why)
+			return blocked(q.Noun(), q.OwnName(), why)
 		}
 		moving = moving || q.Status.Step != Steady
 	}

@@ -49,7 +49,7 @@ func (n *Node) emptying() bool {
 }
 
 func (t *nodeTable) describeForMoves(q *Queue, u *placement.Usage, h nodeHealth) *placement.Queue {
-	to, st := &placement.Queue{UID: q.Metadata.UID, Name: q.Metadata.Name}, &q.Status
+	to, st := &placement.Queue{UID: q.Metadata.UID, Name: q.ListedName()}, &q.Status
 	var usage placement.QueueUsage
 	led := true
 	if u != nil {

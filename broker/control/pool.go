@@ -50,6 +50,30 @@ func PoolRecord(pool string) string { return PoolRecordPrefix + pool }
 // PoolName returns the name of the pool whose record q is.
 func (q *Queue) PoolName() string { return strings.TrimPrefix(q.Metadata.Name, PoolRecordPrefix) }
 
+// Noun returns "pool" for the record of a pool, and otherwise "queue".
+func (q *Queue) Noun() string {
+	if q.Spec.IsPool {
+		return "pool"
+	}
+	return "queue"
+}
+
+// OwnName returns the name that users have given to the queue or the pool.
+func (q *Queue) OwnName() string {
+	if q.Spec.IsPool {
+		return q.PoolName()
+	}
+	return q.Metadata.Name
+}
+
+// ListedName returns the name of a record in a list of queues. That of a pool is pool/NAME.
+func (q *Queue) ListedName() string {
+	if q.Spec.IsPool {
+		return "pool/" + q.PoolName()
+	}
+	return q.Metadata.Name
+}
+
 // AsPool returns the pool whose record q is, without the number of its queues.
 func (q *Queue) AsPool() Pool {
 	c := q.clone()
@@ -177,6 +201,8 @@ func (s *State) admitPool(m *Mutation) *Error {
 }
 
 // admitPooledRoutes refuses other replicas for a pool if a dead-letter queue would then have fewer than its source.
+// It ignores the queues of other pools, because two pools with routes in both directions could never be changed.
+// Their dead letters stay in the source until the pools are alike again.
 func (s *State) admitPooledRoutes(pool string, before, after int) *Error {
 	if before == after {
 		return nil
@@ -186,7 +212,7 @@ func (s *State) admitPooledRoutes(pool string, before, after int) *Error {
 			"fewer replicas than its source %.80q; change the one outside the pool first", after, target.Metadata.Name,
 			source.Metadata.Name)
 	}
-	isOutside := func(q *Queue) bool { return q.limitsSources() && q.Spec.Pool != pool }
+	isOutside := func(q *Queue) bool { return q.limitsSources() && q.HasGroup() && !q.Spec.IsPool }
 	for _, q := range s.pooledIn(pool) {
 		target := s.queues[q.Spec.Delivery.DeadLetterQueue]
 		if after > before && isOutside(target) && target.Spec.Replicas < after {
@@ -247,6 +273,11 @@ func (s *State) admitQueueName(m *Mutation) *Error {
 	if takesName || old.isPool() || m.Queue.IsPool {
 		return invalid(KindQueue, m.Name, "metadata.name", "the names that begin with %q are for pools; choose another",
 			PoolRecordPrefix)
+	}
+	if target := m.Queue.Delivery.DeadLetterQueue; strings.HasPrefix(target, PoolRecordPrefix) && s.hasPools() &&
+		s.queues[target].object().unlessPool().queue == nil {
+		return invalid(KindQueue, m.Name, fieldDeadLetterQueue, "%s cannot begin with %q, because no queue has such a name",
+			fieldDeadLetterQueue, PoolRecordPrefix)
 	}
 	return nil
 }

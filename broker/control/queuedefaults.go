@@ -37,8 +37,7 @@ type QueueDefaultsSpec struct {
 	Pools []string `json:"pools,omitempty"`
 }
 
-// Equal reports whether two specs have the same values.
-func (s *QueueDefaultsSpec) Equal(other *QueueDefaultsSpec) bool {
+func (s *QueueDefaultsSpec) same(other *QueueDefaultsSpec) bool {
 	return s.Match == other.Match && s.Queue == other.Queue && s.Stream == other.Stream &&
 		slices.Equal(s.Pools, other.Pools)
 }
@@ -154,7 +153,7 @@ func (t *defaultsTable) mutate(m *Mutation, h *history) Result {
 			return false, invalid(m.Kind, m.Name, "spec.match", "spec.match %.80q is that of the defaults %.80q, and only "+
 				"one can count; change those instead", spec.Match, other.Metadata.Name)
 		}
-		return old != nil && old.Spec.Equal(&spec), nil
+		return old != nil && old.Spec.same(&spec), nil
 	}, func(meta Metadata) *QueueDefaults { return t.put(meta, m.QueueDefaults.stored()) })
 }
 
