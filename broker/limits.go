@@ -41,6 +41,7 @@ func routingLimits() []LimitRow {
 			code(wire.RegistryFull),
 		},
 		{"`QueueDefaults` in a cluster", fmt.Sprint(control.QueueDefaultsMax), code(wire.RegistryFull)},
+		{"pools in a cluster", fmt.Sprint(control.PoolsMax), code(wire.RegistryFull)},
 		{"quotas in a cluster", fmt.Sprint(control.QuotasMax), code(wire.RegistryFull)},
 		{"queues, exchanges and bindings of a team", "none; a `Quota`", code(wire.OverQuota)},
 		{

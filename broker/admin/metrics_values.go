@@ -37,6 +37,7 @@ func sumsOf(o *observer, changes *changeLimits, turnedAway func() uint64, option
 			})
 		})
 		emitSums(e, sums, o.node.Flows())
+		emitPools(e, o.node, reg.Pools)
 		emitWaitingDeadLetters(e, reg.Queues, waiting)
 		emitPhases(e, "weida_connectors", status.SumConnectors(reg.Connectors))
 		emitConnectors(e, o.node.Connectors())
@@ -165,6 +166,17 @@ func emitWaitingDeadLetters(e emit, queues []control.Queue, waiting map[uint64]u
 		if dead, ok := waiting[queues[i].Metadata.UID]; ok {
 			e.count("weida_dead_letters_waiting", dead, queues[i].Metadata.Name)
 			left--
+		}
+	}
+}
+
+func emitPools(e emit, n Node, pools []control.Pool) {
+	for i := range pools {
+		p := &pools[i]
+		if l, leads := n.Live(p.Metadata.UID); leads {
+			e.put("weida_pool_queues", float64(p.Status.Queues), p.Metadata.Name)
+			e.count("weida_pool_messages", l.Present(), p.Metadata.Name)
+			e.count("weida_pool_disk_bytes", l.DiskBytes, p.Metadata.Name)
 		}
 	}
 }

@@ -113,7 +113,9 @@ func (o *Operations) LocalInFull() status.Facts { return o.facts(allGroups) }
 // reports on that queue and its pool.
 func (o *Operations) facts(group uint64) status.Facts {
 	f := o.factsAbout(group, o.queuesOf(group))
-	if k, exists := o.registry.QueueOf(group); exists && !k.HasGroup() {
+	if group == allGroups {
+		f.Pooled = o.pooledFacts(o.replicas(), true)
+	} else if k, exists := o.registry.QueueOf(group); exists && !k.HasGroup() {
 		f.Pooled = o.pooledFacts(replicaList{pooled: []*control.Queue{&k}, noticed: map[uint64]bool{group: true}}, false)
 	}
 	return f

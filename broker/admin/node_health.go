@@ -54,7 +54,7 @@ func (o *Operations) Health() status.Health {
 	h := o.OwnHealth()
 	for _, k := range o.replicas().singles {
 		if what := o.queueProblem(k); what != "" {
-			object := strings.Replace(status.QueueGroup(k.Metadata.Name), "/", " ", 1) // queue NAME, or pool NAME
+			object := status.GroupInWords(k.Metadata.Name)
 			h.Queues = append(h.Queues, status.Problem{
 				Object: object, What: what,
 				Effect: "it takes no messages; confirmed messages stay if the disk keeps its data; other queues keep serving",

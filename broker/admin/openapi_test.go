@@ -137,7 +137,7 @@ func walkFields(t *testing.T, typ reflect.Type, d description, seen map[string]b
 		return
 	}
 	seen[name] = true
-	want := jsonNames(t, typ, d, seen)
+	want := jsonNames(t, typ, d, seen, nil)
 	var got []string
 	for p := range d.Components.Schemas[name].Properties {
 		got = append(got, p)
@@ -149,7 +149,10 @@ func walkFields(t *testing.T, typ reflect.Type, d description, seen map[string]b
 	}
 }
 
-func jsonNames(t *testing.T, typ reflect.Type, d description, seen map[string]bool) (names []string) {
+// jsonNames returns the keys of a struct, without those that the structs which embed it have too.
+func jsonNames(t *testing.T, typ reflect.Type, d description, seen map[string]bool, outer []reflect.Type) (
+	names []string,
+) {
 	for i := range typ.NumField() {
 		f := typ.Field(i)
 		tag, _, _ := strings.Cut(f.Tag.Get("json"), ",")
@@ -157,11 +160,14 @@ func jsonNames(t *testing.T, typ reflect.Type, d description, seen map[string]bo
 			continue
 		}
 		if f.Anonymous && tag == "" {
-			for _, n := range jsonNames(t, f.Type, d, seen) {
-				if _, hidden := httpapi.FieldsOf(typ)[n]; !hidden {
-					names = append(names, n)
-				}
-			}
+			names = append(names, jsonNames(t, f.Type, d, seen, append(slices.Clip(outer), typ))...)
+			continue
+		}
+		hides := func(outer reflect.Type) bool {
+			_, has := httpapi.FieldsOf(outer)[tag]
+			return has
+		}
+		if slices.ContainsFunc(outer, hides) {
 			continue
 		}
 		names = append(names, tag)

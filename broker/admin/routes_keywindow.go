@@ -2,7 +2,9 @@ package admin
 
 import (
 	"cmp"
+	"maps"
 	"net/http"
+	"slices"
 	"time"
 
 	"weida/broker/admin/httpapi"
@@ -38,7 +40,8 @@ func (s *resourceRoutes) keyWindow(c *httpapi.Call) (a status.KeyWindow, err err
 	if err != nil {
 		return a, err
 	}
-	reg := s.node.Registry()
+	reg := s.node.RegistryOfName(c.Name)
+	reg.Queues = s.queuesOf(reached)
 	found := lists.Filter(reg.Queues, func(q control.Queue) bool { return reached[q.Metadata.UID] })
 	presenter := s.pagePresenter(c.Context(), reg, found)
 	for i := range found {
@@ -59,6 +62,21 @@ func (s *resourceRoutes) keyWindow(c *httpapi.Call) (a status.KeyWindow, err err
 		}
 	}
 	return a, nil
+}
+
+// queuesOf returns the queues with some uids and the records of their pools, in order of name.
+func (s *resourceRoutes) queuesOf(uids map[uint64]bool) []control.Queue {
+	found := make(map[uint64]control.Queue)
+	s.node.ReadState(func(state *control.State) {
+		for uid := range uids {
+			if group, exists := state.GroupOf(uid); exists {
+				found[group.Metadata.UID] = group
+				found[uid], _ = state.QueueOf(uid)
+			}
+		}
+	})
+	byName := func(a, b control.Queue) int { return cmp.Compare(a.Metadata.Name, b.Metadata.Name) }
+	return slices.SortedFunc(maps.Values(found), byName)
 }
 
 // reachedQueues returns the uids of the queues that any of the routing keys reaches. It holds the registry for only

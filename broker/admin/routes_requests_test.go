@@ -205,8 +205,8 @@ func keys(n int) string {
 	return b.String() + `"end":""`
 }
 
-func TestNoRequestMakesAPool(t *testing.T) {
-	for _, field := range []string{`"isPool":true`, `"IsPool":true`, `"pool":"p"`, `"Pool":"p"`, `"-":true`, `"-":"p"`} {
+func TestNoRequestMakesTheRecordOfAPool(t *testing.T) {
+	for _, field := range []string{`"isPool":true`, `"IsPool":true`, `"-":true`, `"-":"p"`} {
 		body := `{"metadata":{"name":"a"},"spec":{` + field + `}}`
 		if m, err := decodeMutation(control.Create, control.KindQueue, nil, nil, []byte(body)); err == nil {
 			t.Errorf("%s gives %+v", body, m.Queue)
@@ -223,7 +223,7 @@ func TestEveryFieldIsRead(t *testing.T) {
 		Deduplication: control.Deduplication{Keys: 9, Window: 10}, VirtualHost: "/", OmitDeliveryCount: true,
 		DeleteOnCancel: true, Stream: true, Restoring: true, History: control.HistoryLimits{Age: 15, Bytes: 16},
 		IgnoredArguments: "team=billing", AcceptedArguments: "x-expires=9", PriorityLevels: 14, Delays: true,
-		DeclaredArguments: `{"durable":true}`, Policies: `{"policy":"short"}`,
+		DeclaredArguments: `{"durable":true}`, Policies: `{"policy":"short"}`, Pool: "p",
 		Lifetime: control.Lifetime{
 			AutoDelete: true, Expires: 11, Exclusive: control.Exclusive{Node: "a", Incarnation: 12, Connection: 13},
 		},

@@ -105,6 +105,9 @@ func judgeAndApply(m control.Mutation, fate harm.Fate, facts harm.Facts) []statu
 	if m.Queue != nil && m.Queue.Replicas == 0 {
 		state.ResolveReplicas(&m)
 	}
+	if m.Pool != nil {
+		state.ResolvePoolReplicas(&m, false)
+	}
 	keepPriorityLevels(state, &m)
 	m = state.WithPolicies(m)
 	m.At = time.Now().UnixMilli()

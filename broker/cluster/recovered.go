@@ -151,7 +151,7 @@ func ownerRecovery(
 		SkipTerms:  raftstore.Term(control.RecoveryGap + row.Replica/control.ReplicasPerEntry - id.SkippedEntries()),
 		RecordLoss: true,
 		Done: func(last wal.Mark, discarded uint64) {
-			loss := status.LossOfAll
+			loss := status.LossOfAllIn(k)
 			if row.Made {
 				loss = status.LossAfter(k, next(), discarded)
 			}

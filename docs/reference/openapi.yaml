@@ -2153,6 +2153,265 @@ paths:
             application/json:
               schema:
                 $ref: "#/components/schemas/ErrorBody"
+  /v1/pools:
+    get:
+      summary: list the resources by name, or watch them
+      x-permission: cluster-viewer
+      parameters:
+      - name: limit
+        in: query
+        description: the most items to return
+        schema:
+          type: string
+      - name: after
+        in: query
+        description: return only names after this one
+        schema:
+          type: string
+      - name: local
+        in: query
+        description: 1 asks no other node, so live is set only for what this node serves
+        schema:
+          type: string
+      - name: current
+        in: query
+        description: 1 refuses the list unless this node has caught up with the control group's leader
+        schema:
+          type: string
+      - name: watch
+        in: query
+        description: 1 streams every change after resourceVersion, as server-sent events
+        schema:
+          type: string
+      - name: resourceVersion
+        in: query
+        description: the version after which a watch begins
+        schema:
+          type: string
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/PoolList"
+            text/event-stream:
+              schema:
+                type: object
+                properties:
+                  id:
+                    type: string
+                  event:
+                    type: string
+                  data:
+                    type: string
+                    contentMediaType: application/json
+                    contentSchema:
+                      $ref: "#/components/schemas/Event"
+                required:
+                - event
+                - data
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
+    post:
+      summary: create a resource; refused if the name is taken
+      x-permission: cluster-admin
+      parameters:
+      - name: expectedVersion
+        in: query
+        description: refuse unless the resource has this version; 0 means it must not exist
+        schema:
+          type: string
+      - name: dryRun
+        in: query
+        description: 1 returns what would happen, and changes nothing
+        schema:
+          type: string
+      - name: "yes"
+        in: query
+        description: 1 makes the change although it destroys or weakens something
+        schema:
+          type: string
+      - name: X-Weida
+        in: header
+        required: true
+        schema:
+          const: "1"
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              $ref: "#/components/schemas/PoolRequest"
+      responses:
+        "201":
+          description: Created
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Pool"
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Pool"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
+  /v1/pools/{name}:
+    get:
+      summary: get a resource
+      x-permission: cluster-viewer
+      parameters:
+      - name: name
+        in: path
+        required: true
+        schema:
+          type: string
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Pool"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
+    put:
+      summary: create a resource or change its spec; the same spec again changes nothing
+      x-permission: cluster-admin
+      parameters:
+      - name: name
+        in: path
+        required: true
+        schema:
+          type: string
+      - name: expectedVersion
+        in: query
+        description: refuse unless the resource has this version; 0 means it must not exist
+        schema:
+          type: string
+      - name: dryRun
+        in: query
+        description: 1 returns what would happen, and changes nothing
+        schema:
+          type: string
+      - name: review
+        in: query
+        description: 1 only lists what the change would destroy or weaken
+        schema:
+          type: string
+      - name: "yes"
+        in: query
+        description: 1 makes the change although it destroys or weakens something
+        schema:
+          type: string
+      - name: X-Weida
+        in: header
+        required: true
+        schema:
+          const: "1"
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              $ref: "#/components/schemas/PoolRequest"
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                anyOf:
+                - $ref: "#/components/schemas/Pool"
+                - $ref: "#/components/schemas/Review"
+        "201":
+          description: Created
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Pool"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
+    delete:
+      summary: request the deletion of a resource
+      x-permission: cluster-admin
+      parameters:
+      - name: name
+        in: path
+        required: true
+        schema:
+          type: string
+      - name: expectedVersion
+        in: query
+        description: refuse unless the resource has this version; 0 means it must not exist
+        schema:
+          type: string
+      - name: drainDeadline
+        in: query
+        description: how long consumers may drain the queue; overrides the spec
+        schema:
+          type: string
+      - name: dryRun
+        in: query
+        description: 1 returns what would happen, and changes nothing
+        schema:
+          type: string
+      - name: review
+        in: query
+        description: 1 only lists what the change would destroy or weaken
+        schema:
+          type: string
+      - name: "yes"
+        in: query
+        description: 1 makes the change although it destroys or weakens something
+        schema:
+          type: string
+      - name: X-Weida
+        in: header
+        required: true
+        schema:
+          const: "1"
+      responses:
+        "202":
+          description: Accepted
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Pool"
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                anyOf:
+                - anyOf:
+                  - $ref: "#/components/schemas/Revoked"
+                  - $ref: "#/components/schemas/Review"
+                - $ref: "#/components/schemas/Pool"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
   /v1/revocations:
     get:
       summary: list the secrets that were revoked
@@ -5859,6 +6118,7 @@ components:
           - Quota
           - Issuer
           - Definition
+          - Pool
         metadata:
           $ref: "#/components/schemas/Metadata"
         spec:
@@ -5946,6 +6206,7 @@ components:
           - Quota
           - Issuer
           - Definition
+          - Pool
           - ""
         metadata:
           $ref: "#/components/schemas/RequestMetadata"
@@ -6267,6 +6528,7 @@ components:
           - Quota
           - Issuer
           - Definition
+          - Pool
         metadata:
           $ref: "#/components/schemas/Metadata"
         spec:
@@ -6387,6 +6649,7 @@ components:
           - Quota
           - Issuer
           - Definition
+          - Pool
           - ""
         metadata:
           $ref: "#/components/schemas/RequestMetadata"
@@ -6750,6 +7013,7 @@ components:
           - Quota
           - Issuer
           - Definition
+          - Pool
         metadata:
           $ref: "#/components/schemas/Metadata"
         spec:
@@ -6802,6 +7066,7 @@ components:
           - Quota
           - Issuer
           - Definition
+          - Pool
           - ""
         metadata:
           $ref: "#/components/schemas/RequestMetadata"
@@ -7158,6 +7423,7 @@ components:
           - Quota
           - Issuer
           - Definition
+          - Pool
         metadata:
           $ref: "#/components/schemas/Metadata"
         spec:
@@ -7249,6 +7515,7 @@ components:
           - Quota
           - Issuer
           - Definition
+          - Pool
           - ""
         metadata:
           $ref: "#/components/schemas/RequestMetadata"
@@ -7474,6 +7741,10 @@ components:
           type: array
           items:
             $ref: "#/components/schemas/Group"
+        pooled:
+          type: array
+          items:
+            $ref: "#/components/schemas/PooledQueue"
         fixedAt:
           type: integer
           format: int64
@@ -7803,6 +8074,8 @@ components:
           - type: integer
             format: uint64
           - type: "null"
+        queue:
+          type: string
       required:
       - found
       - mended
@@ -8232,6 +8505,7 @@ components:
           - Quota
           - Issuer
           - Definition
+          - Pool
         metadata:
           $ref: "#/components/schemas/Metadata"
         spec:
@@ -8368,6 +8642,7 @@ components:
           - Quota
           - Issuer
           - Definition
+          - Pool
           - ""
         metadata:
           $ref: "#/components/schemas/RequestMetadata"
@@ -9164,6 +9439,7 @@ components:
           - Quota
           - Issuer
           - Definition
+          - Pool
         metadata:
           $ref: "#/components/schemas/Metadata"
         spec:
@@ -9286,6 +9562,7 @@ components:
           - Quota
           - Issuer
           - Definition
+          - Pool
           - ""
         metadata:
           $ref: "#/components/schemas/RequestMetadata"
@@ -9679,6 +9956,199 @@ components:
       - to
       - reason
       - bytes
+    Pool:
+      type: object
+      properties:
+        kind:
+          type: string
+          enum:
+          - Queue
+          - Connector
+          - Client
+          - Node
+          - Exchange
+          - QueueDefaults
+          - Quota
+          - Issuer
+          - Definition
+          - Pool
+        metadata:
+          $ref: "#/components/schemas/Metadata"
+        spec:
+          $ref: "#/components/schemas/PoolSpec"
+        status:
+          $ref: "#/components/schemas/PoolState"
+        live:
+          anyOf:
+          - $ref: "#/components/schemas/Live"
+          - type: "null"
+        changed:
+          anyOf:
+          - type: boolean
+          - type: "null"
+        dryRun:
+          anyOf:
+          - type: boolean
+          - type: "null"
+        warnings:
+          type: array
+          items:
+            type: string
+      required:
+      - kind
+      - metadata
+      - spec
+      - status
+      - live
+    PoolList:
+      type: object
+      properties:
+        kind:
+          type: string
+        resourceVersion:
+          type: integer
+          format: uint64
+        items:
+          type: array
+          items:
+            $ref: "#/components/schemas/Pool"
+        next:
+          type: string
+      required:
+      - kind
+      - resourceVersion
+      - items
+    PoolRequest:
+      type: object
+      properties:
+        kind:
+          type: string
+          enum:
+          - Queue
+          - Connector
+          - Client
+          - Node
+          - Exchange
+          - QueueDefaults
+          - Quota
+          - Issuer
+          - Definition
+          - Pool
+          - ""
+        metadata:
+          $ref: "#/components/schemas/RequestMetadata"
+        spec:
+          $ref: "#/components/schemas/PoolSpecInput"
+        status:
+          description: set by the node; ignored in a request
+        live:
+          description: set by the node; ignored in a request
+        activity:
+          description: set by the node; ignored in a request
+        changed:
+          description: set by the node; ignored in a request
+        dryRun:
+          description: set by the node; ignored in a request
+        warnings:
+          description: set by the node; ignored in a request
+      additionalProperties: false
+      required:
+      - metadata
+    PoolSpec:
+      type: object
+      properties:
+        replicas:
+          type: integer
+          format: int
+        durability:
+          type: string
+          enum:
+          - flushed
+          - written
+        placement:
+          $ref: "#/components/schemas/PlacementSpec"
+      required:
+      - replicas
+      - durability
+      - placement
+    PoolSpecInput:
+      type: object
+      properties:
+        replicas:
+          type: integer
+          format: int
+        durability:
+          type: string
+          enum:
+          - flushed
+          - written
+          - ""
+        placement:
+          $ref: "#/components/schemas/PlacementSpecInput"
+      additionalProperties: false
+      required:
+      - replicas
+      - durability
+      - placement
+    PoolState:
+      type: object
+      properties:
+        observedGeneration:
+          type: integer
+          format: uint64
+        phase:
+          type: string
+          enum:
+          - Pending
+          - Ready
+          - Degraded
+          - Deleting
+        destroying:
+          type: boolean
+        epoch:
+          type: integer
+          format: uint64
+        step:
+          type: string
+        placement:
+          type: array
+          items:
+            $ref: "#/components/schemas/Placement"
+        founders:
+          type: array
+          items:
+            $ref: "#/components/schemas/Founder"
+        conditions:
+          type: array
+          items:
+            $ref: "#/components/schemas/Condition"
+        setBy:
+          type: string
+        defaults:
+          anyOf:
+          - $ref: "#/components/schemas/TakenDefaults"
+          - type: "null"
+        queues:
+          type: integer
+          format: int
+        leader:
+          type: string
+      required:
+      - observedGeneration
+      - phase
+      - queues
+      - leader
+    PooledQueue:
+      type: object
+      properties:
+        uid:
+          type: integer
+          format: uint64
+        live:
+          $ref: "#/components/schemas/Live"
+      required:
+      - uid
+      - live
     PositionRequest:
       type: object
       properties:
@@ -9851,6 +10321,7 @@ components:
           - Quota
           - Issuer
           - Definition
+          - Pool
         metadata:
           $ref: "#/components/schemas/Metadata"
         spec:
@@ -9894,6 +10365,7 @@ components:
           - Quota
           - Issuer
           - Definition
+          - Pool
         metadata:
           $ref: "#/components/schemas/Metadata"
         spec:
@@ -9950,6 +10422,7 @@ components:
           - Quota
           - Issuer
           - Definition
+          - Pool
           - ""
         metadata:
           $ref: "#/components/schemas/RequestMetadata"
@@ -9979,6 +10452,10 @@ components:
           $ref: "#/components/schemas/DefaultValues"
         stream:
           $ref: "#/components/schemas/DefaultValues"
+        pools:
+          type: array
+          items:
+            type: string
       required:
       - match
       - queue
@@ -9991,6 +10468,10 @@ components:
           $ref: "#/components/schemas/DefaultValuesInput"
         stream:
           $ref: "#/components/schemas/DefaultValuesInput"
+        pools:
+          type: array
+          items:
+            type: string
       additionalProperties: false
       required:
       - match
@@ -10078,6 +10559,7 @@ components:
           - Quota
           - Issuer
           - Definition
+          - Pool
           - ""
         metadata:
           $ref: "#/components/schemas/RequestMetadata"
@@ -10127,6 +10609,8 @@ components:
           format: uint64
         stream:
           type: boolean
+        pool:
+          type: string
         paused:
           type: boolean
         stalledSeconds:
@@ -10193,6 +10677,8 @@ components:
           type: boolean
         delays:
           type: boolean
+        pool:
+          type: string
         declaredArguments:
           type: string
         policies:
@@ -10255,6 +10741,8 @@ components:
           type: boolean
         delays:
           type: boolean
+        pool:
+          type: string
         declaredArguments:
           type: string
         policies:
@@ -10386,6 +10874,7 @@ components:
           - Quota
           - Issuer
           - Definition
+          - Pool
         metadata:
           $ref: "#/components/schemas/Metadata"
         spec:
@@ -10462,6 +10951,7 @@ components:
           - Quota
           - Issuer
           - Definition
+          - Pool
           - ""
         metadata:
           $ref: "#/components/schemas/RequestMetadata"
@@ -11093,6 +11583,7 @@ components:
           - Quota
           - Issuer
           - Definition
+          - Pool
         metadata:
           $ref: "#/components/schemas/Metadata"
         changed:

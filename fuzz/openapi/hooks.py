@@ -29,6 +29,7 @@ NAMES = {
     "queuedefaults": ["jobs"],
     "issuers": ["company"],
     "quotas": ["team"],
+    "pools": ["shared"],
     "definitions": ["shop"],
     "nodes": ["n1", "n2", "n3", "n4"],
     "can-stop": ["n1", "n4"],
@@ -37,7 +38,7 @@ NAMES = {
 }
 ROLES = ["client", "viewer", "nobody", "admin"]
 LOST = ["lost0", "lost1", "lost2"]
-GROUPS = ["control", "queue/orders", "queue/dead", "queue/lost0"]
+GROUPS = ["control", "queue/orders", "queue/dead", "queue/lost0", "pool/shared"]
 
 rng = random.Random(SETUP["seed"])
 serial = itertools.count(1)
@@ -78,6 +79,7 @@ def valid_spec(kind: str) -> Json:
     connector = {"protocol": "file", "direction": "source", "address": "lines", "queue": "orders"}
     return {
         "queues": {},
+        "pools": {},
         "exchanges": {"type": rng.choice(["direct", "fanout", "topic"])},
         "clients": {"fingerprint": fingerprint(), "publish": ["a*"], "exchanges": {"consume": ["b"]}},
         "connectors": connector | {"evidence": "stored:flushed", "loss": "none", "policy": {"node": "n1"}},
@@ -139,6 +141,8 @@ FIELDS: dict[str, Callable[[], Json]] = {
     **dict.fromkeys(["publish", "consume", "admin"], one_of([], ["a*", "b"])),
     "replicas": one_of(1, 1, 3),
     "preferredLeader": one_of("n1"),
+    "pool": one_of("", "", "shared"),
+    "pools": one_of([], ["shared"]),
     "deadLetterQueue": one_of("dead"),
     "fingerprint": fingerprint,
     "role": one_of("client", "client", "viewer"),

@@ -121,6 +121,7 @@ func startCluster(t *testing.T) *inprocess.Cluster {
 		Verb: control.Apply, Kind: control.KindQueueDefaults, Name: "jobs",
 		QueueDefaults: &control.QueueDefaultsSpec{Match: "jobs.*", Queue: control.DefaultValues{Replicas: 1}},
 	})
+	c.Change(control.Mutation{Verb: control.Apply, Kind: control.KindPool, Name: "shared", Pool: new(control.PoolSpec)})
 	c.Change(control.Mutation{
 		Verb: control.Apply, Kind: control.KindQuota, Name: "team", Quota: &control.QuotaSpec{Match: "team.*", Queues: 10},
 	})

@@ -92,6 +92,8 @@ func TestTopicNames(t *testing.T) {
 		"control": "__cluster_metadata", "queue/control": "control", "queue/queue/a ü": "queue/a ü",
 		"queue/__cluster_metadata":       "queue/__cluster_metadata",
 		"queue/queue/__cluster_metadata": "queue/queue/__cluster_metadata",
+
+		"pool/p": "pool/p", "queue/pool/p": "queue/pool/p", "queue/queue/pool/p": "queue/queue/pool/p",
 	} {
 		if got := topicName(group); got != want {
 			t.Errorf("%s is %q, want %q", group, got, want)

@@ -13,8 +13,8 @@ import (
 // controlTopic is the name of the control group. Kafka's clients ask for the quorum of this topic.
 const controlTopic = "__cluster_metadata"
 
-// topicName returns the topic of a group. A queue keeps its name, unless that is controlTopic after any number of
-// "queue/". Such a queue keeps the name of its group, so that no two groups share a topic.
+// topicName returns the topic of a group. A queue keeps its name, unless that is controlTopic or the group of a pool
+// after any number of "queue/". Such a queue keeps the name of its group, so that no two groups share a topic.
 func topicName(group string) string {
 	if group == status.ControlName {
 		return controlTopic
@@ -25,7 +25,7 @@ func topicName(group string) string {
 	for more := true; more; {
 		rest, more = strings.CutPrefix(rest, prefix)
 	}
-	if rest == controlTopic {
+	if rest == controlTopic || strings.HasPrefix(rest, status.PoolGroup("")) {
 		return group
 	}
 	return name

@@ -108,12 +108,19 @@ var effects = map[control.Kind]map[string]effect{
 		"history.bytes":     can(status.HarmHistory, `{"history":{"bytes":9000}}`, `{"history":{"bytes":8000}}`),
 		"stream":            fixed,
 		"delays":            fixed,
+		"pool":              fixed,
 		"restoring":         cannot("it only makes clients wait"),
 		"omitDeliveryCount": cannot("it only leaves out a header"),
 		"ignoredArguments":  record,
 		"acceptedArguments": refuses,
 		"declaredArguments": record,
 		"policies":          cannot("the values that it gives are judged in their own fields"),
+	},
+	control.KindPool: {
+		"replicas":                  can(status.HarmCopies, `{"replicas":3}`, `{"replicas":1}`),
+		"durability":                can(status.HarmCopies, `{}`, `{"durability":"written"}`),
+		"placement.nodes":           cannot("a replica leaves only once its successor has caught up"),
+		"placement.preferredLeader": cannot("it moves no data"),
 	},
 	control.KindExchange: {
 		"type":              fixed,
@@ -163,6 +170,7 @@ var effects = map[control.Kind]map[string]effect{
 	control.KindQuota: {"match": refuses, "queues": refuses, "exchanges": refuses, "bindings": refuses, "bytes": refuses},
 	control.KindQueueDefaults: {
 		"match":   cannot("defaults are copied at a queue's creation"),
+		"pools":   cannot("only a new queue joins one"),
 		"queue.":  cannot("an existing queue takes them only by a change of its spec, which is judged"),
 		"stream.": cannot("an existing stream takes them only by a change of its spec, which is judged"),
 	},
@@ -228,6 +236,9 @@ func TestFieldsThatCanHarmAreJudged(t *testing.T) {
 				}
 				if kind == control.KindClient && e.kind == status.HarmRoute {
 					c.routeAs("x")
+				}
+				if kind == control.KindPool {
+					c.apply(control.KindQueue, "q", `{"pool":"x"}`)
 				}
 				if v := c.judge(c.mutation(kind, "x", e.specs[last-1])); len(v.Harms) > 0 {
 					t.Errorf("the same spec again has the harms %v", v.Harms)

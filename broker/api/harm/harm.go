@@ -94,10 +94,7 @@ func (j *judge) mutation(m *control.Mutation, dependents Fate) {
 		}
 	case control.KindPool:
 		if p, exists := j.State.Pool(m.Name); exists && m.Verb == control.Apply && p.Status.Queues > 0 {
-			queueChange{judge: j, before: p.Spec.OfRecord(), after: m.Pool.OfRecord().WithDefaults()}.copies()
-			for i := range j.Harms {
-				j.Harms[i].Text += fmt.Sprintf(", for all its queues (%d)", p.Status.Queues)
-			}
+			j.pool(&p, m.Pool.OfRecord().WithDefaults())
 		}
 	case control.KindExchange:
 		e, exists := j.State.Exchange(m.Name)
@@ -119,6 +116,18 @@ func (j *judge) mutation(m *control.Mutation, dependents Fate) {
 	case control.KindDefinition:
 		j.definition(m)
 	default: // the other kinds act only on later requests
+	}
+}
+
+// pool judges the change of a pool that has queues.
+func (j *judge) pool(p *control.Pool, after control.QueueSpec) {
+	queueChange{judge: j, before: p.Spec.OfRecord(), after: after}.copies()
+	for i := range j.Harms {
+		j.Harms[i].Text += fmt.Sprintf(", for all its queues (%d)", p.Status.Queues)
+	}
+	if after.Durability != p.Spec.Durability {
+		j.warn("an AMQP declare of one of its queues that still states durable=%t gets 406",
+			p.Spec.Durability == control.Flushed)
 	}
 }
 

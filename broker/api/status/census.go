@@ -216,7 +216,7 @@ func (c *census) liveAt(at int) (_ Live, known bool) {
 	switch v := e.view; {
 	case e.pooled != nil:
 		return *e.pooled, true
-	case v.leader == nil:
+	case v.leader == nil || !c.Registry.Queues[at].HasGroup():
 	case v.queue == &c.Registry.Queues[at] && v.leader.Live != nil:
 		return *v.leader.Live, true
 	case v.queue != &c.Registry.Queues[at] && e.dormant.Live != nil && 2*len(v.reports) > v.factor:

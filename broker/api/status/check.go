@@ -15,7 +15,7 @@ type Verdict struct {
 	OK       bool      `json:"ok"`
 	Findings []Finding `json:"findings"` // why it failed; empty if OK
 	// Pauses are the one-replica queues that the node owns. They are unavailable while it is stopped, but have no majority
-	// to lose, so they are not findings.
+	// to lose, so they are not findings. A pool is listed as pool/NAME.
 	Pauses []string `json:"pauses"`
 }
 
@@ -79,7 +79,7 @@ func (c *Cluster) canLose(v *Verdict, g *view, nodes []uint64, what string) {
 	if g.leader == nil {
 		if o := g.owner(); o != nil { // a single replica has no majority to lose
 			if !c.ownedElsewhere(g, stops) {
-				v.Pauses = append(v.Pauses, g.queue.Metadata.Name)
+				v.Pauses = append(v.Pauses, g.queue.ListedName())
 			}
 			return
 		}
@@ -93,7 +93,7 @@ func (c *Cluster) canLose(v *Verdict, g *view, nodes []uint64, what string) {
 	r := g.leader.Replication
 	if r == nil {
 		if stops(g.node.Node) && g.queue != nil {
-			v.Pauses = append(v.Pauses, g.queue.Metadata.Name)
+			v.Pauses = append(v.Pauses, g.queue.ListedName())
 		}
 		return
 	}

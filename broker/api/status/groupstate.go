@@ -35,7 +35,7 @@ var healths = []GroupHealth{Healthy, Changing, Degraded, Unknown, Unavailable}
 
 // GroupState is the state of one group, as its leader or owner sees it.
 type GroupState struct {
-	Group      string      `json:"group"` // control, or queue/NAME
+	Group      string      `json:"group"` // control, queue/NAME or pool/NAME
 	ID         uint64      `json:"id"`
 	Health     GroupHealth `json:"health"`
 	Why        string      `json:"why"`        // why it is not healthy, or ""

@@ -85,11 +85,11 @@ func (c *Cluster) unserved(v *view, s *GroupState) {
 		s.Why, s.Remedy = v.unmet.Message, "it starts by itself once it can be placed"
 	case lost && voters == 1:
 		s.Why = fmt.Sprintf("its only copy was on %s, and that disk is gone", gone[0])
-		s.Remedy = c.recovery(v) + " to start it empty, or delete the queue"
+		s.Remedy = c.recovery(v) + " to start it empty, or delete the " + v.queue.Noun()
 	case lost:
 		s.Why = fmt.Sprintf("%d of its %d voters were on disks that are gone (%s)", len(gone), voters,
 			strings.Join(gone, ", "))
-		s.Remedy = c.recovery(v) + " to continue from what is left, or delete the queue"
+		s.Remedy = c.recovery(v) + " to continue from what is left, or delete the " + v.queue.Noun()
 	case owner != nil && c.away(owner.Node):
 		s.Why = fmt.Sprintf("its owner, %s, does not answer", c.nameOfKey(owner.Node))
 		s.Remedy = "bring that node back: the only copy is there; if its disk is lost, " + c.recovery(v)
@@ -102,7 +102,7 @@ func (c *Cluster) unserved(v *view, s *GroupState) {
 			if said.Type == control.CondGroup && damageReasons[said.Reason] {
 				s.Why = fmt.Sprintf("its only copy, on %s, is damaged (%s): %s", c.nameOfKey(owner.Node), said.Reason,
 					said.Message)
-				s.Remedy = "stop that node and put back a copy of the queue's directory, then start it"
+				s.Remedy = "stop that node and put back a copy of the " + v.queue.Noun() + "'s directory, then start it"
 			}
 		}
 	}

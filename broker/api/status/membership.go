@@ -1,6 +1,7 @@
 package status
 
 import (
+	"cmp"
 	"slices"
 
 	"weida/broker/control"
@@ -102,14 +103,15 @@ func CheckLeaving(c *Cluster, m control.Mutation, dry bool) (Verdict, error) {
 			firstOf(f.Group, len(v.Findings), "group"), f.Why, f.Needed)
 	}
 	if len(v.Pauses) > 0 && !c.answers(n.Number()) { // a drain copies from the node
+		all := c.census()
+		first := cmp.Or(all.viewOf(QueueGroup(v.Pauses[0])), all.viewOf(v.Pauses[0]))
 		return v, unsafe("the node has the only copy of %s, and does not answer; needed: "+
-			"start it and run `weida node drain %s`; if its disk is lost, %s, or delete the queue",
-			firstOf(v.Pauses[0], len(v.Pauses), "queue"), n.Metadata.Name,
-			c.recovery(c.census().viewOf(QueueGroup(v.Pauses[0]))))
+			"start it and run `weida node drain %s`; if its disk is lost, %s, or delete the %s",
+			firstListed(v.Pauses), n.Metadata.Name, c.recovery(first), first.queue.Noun())
 	}
 	if len(v.Pauses) > 0 {
 		return v, unsafe("the node has the only copy of %s; needed: "+
-			"`weida node drain %s`, and wait until it has none", firstOf(v.Pauses[0], len(v.Pauses), "queue"), n.Metadata.Name)
+			"`weida node drain %s`, and wait until it has none", firstListed(v.Pauses), n.Metadata.Name)
 	}
 	return v, nil
 }
@@ -131,7 +133,7 @@ func CheckReplacing(c *Cluster, m control.Mutation, force bool) error {
 	var needy []string
 	for i := range c.Registry.Queues {
 		if q := &c.Registry.Queues[i]; c.needsNode(q, n) {
-			needy = append(needy, q.Metadata.Name)
+			needy = append(needy, q.ListedName())
 		}
 	}
 	if len(needy) > 0 && c.controlLost() { // --force would need the control group
@@ -141,7 +143,7 @@ func CheckReplacing(c *Cluster, m control.Mutation, force bool) error {
 	if len(needy) > 0 {
 		return unsafe("the node has the only copy of %s, or no majority answers "+
 			"without it; start the other nodes; if the disk is lost for good, use --force, and then "+
-			"`weida quorum recover QUEUE` or `weida delete queue`", firstOf(needy[0], len(needy), "queue"))
+			"`weida quorum recover QUEUE` or `weida delete queue`", firstListed(needy))
 	}
 	return nil
 }

@@ -46,7 +46,7 @@ func virtualHostOf(queue string) string {
 
 // OverviewProblem is something in the cluster that needs attention.
 type OverviewProblem struct {
-	Object string `json:"object"` // node/NAME, queue/NAME, connector/NAME or control
+	Object string `json:"object"` // node/NAME, queue/NAME, pool/NAME, connector/NAME or control
 	State  string `json:"state"`
 	Why    string `json:"why"`
 	Remedy string `json:"remedy"` // may be ""

@@ -269,8 +269,8 @@ func (c *census) lackOfRoom(down *control.Node) string {
 			}
 		}
 		if full != "" && !room {
-			return fmt.Sprintf("; no node has room for queue %q: free disk space on %s, or add a node with `weida node add`",
-				q.Metadata.Name, full)
+			return fmt.Sprintf("; no node has room for %s %q: free disk space on %s, or add a node with `weida node add`",
+				q.Noun(), q.OwnName(), full)
 		}
 	}
 	return ""

@@ -3,6 +3,7 @@ package status
 import (
 	"slices"
 	"sort"
+	"strings"
 
 	"weida/broker/control"
 )
@@ -13,7 +14,7 @@ import (
 // Pool is a pool as the API returns it.
 type Pool struct {
 	control.Pool
-	Status PoolStatus `json:"status"`
+	Status PoolState `json:"status"`
 	// Live has the sums of the messages that its queues hold, and the size of its log. It is nil if no leader answers.
 	Live     *Live    `json:"live"`
 	Changed  *bool    `json:"changed,omitempty"` // of a mutation's answer
@@ -21,8 +22,8 @@ type Pool struct {
 	Warnings []string `json:"warnings,omitempty"`
 }
 
-// PoolStatus is a pool's stored status and its current leader.
-type PoolStatus struct {
+// PoolState is a pool's stored status and its current leader.
+type PoolState struct {
 	control.PoolStatus
 	Leader string `json:"leader"` // name of the node that leads or owns it, "" if it is not known
 }
@@ -30,7 +31,7 @@ type PoolStatus struct {
 // Pool returns a pool as the API shows it.
 func (s *Presenter) Pool(p *control.Pool) *Pool {
 	record := s.Queue(&control.Queue{Metadata: p.Metadata, Status: p.Status.Status})
-	status := PoolStatus{control.PoolStatus{Status: record.Status.Status, Queues: p.Status.Queues}, record.Status.Leader}
+	status := PoolState{control.PoolStatus{Status: record.Status.Status, Queues: p.Status.Queues}, record.Status.Leader}
 	return &Pool{Pool: *p, Status: status, Live: record.Live}
 }
 
@@ -126,6 +127,14 @@ func (c *Cluster) onlyQueue() (q, group *control.Queue) {
 		q = &queues[len(queues)-1]
 	}
 	return q, c.Registry.GroupRecord(q)
+}
+
+// firstListed is firstOf for the results of control.Queue.ListedName.
+func firstListed(names []string) string {
+	if strings.HasPrefix(names[0], PoolGroup("")) {
+		return firstOf(names[0], len(names), "group")
+	}
+	return firstOf(names[0], len(names), "queue")
 }
 
 // inPool refuses a change of a group that a request has named by one of its queues.

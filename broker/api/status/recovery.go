@@ -13,7 +13,7 @@ import (
 
 // RecoverRequest asks to continue a queue that has lost its majority.
 type RecoverRequest struct {
-	Group string `json:"group"` // queue/NAME
+	Group string `json:"group"` // queue/NAME or pool/NAME
 	// Plan is the RecoverResponse.Plan of a dry run. It confirms the loss, and is required except in a dry run.
 	Plan string `json:"plan,omitempty"`
 }
@@ -74,6 +74,14 @@ func chooseSurvivor(survivors []candidate) (candidate, error) {
 // LossOfAll is what the recovery of a queue loses if no replica has survived.
 const LossOfAll = "all messages; the queue starts empty"
 
+// LossOfAllIn is LossOfAll for the record of a queue or a pool.
+func LossOfAllIn(q *control.Queue) string {
+	if q.Spec.IsPool {
+		return "all messages; each of its queues starts empty"
+	}
+	return LossOfAll
+}
+
 // LossAfter says what the recovery of a queue from one replica may lose. discarded counts the messages of that replica
 // whose bodies it lacks.
 func LossAfter(q *control.Queue, nextOffset, discarded uint64) string {
@@ -97,7 +105,7 @@ func (c *Cluster) recovery(v *view) string {
 	case v.queue == nil || c.controlLost():
 		return recoverOffline
 	case v.queue.Status.ObservedGeneration == 0:
-		return "wait: the queue was never ready, and is placed again by itself"
+		return "wait: the " + v.queue.Noun() + " was never ready, and is placed again by itself"
 	}
 	return "run `weida quorum recover " + shellWord(v.name) + "`"
 }
@@ -138,9 +146,10 @@ func (c *Cluster) recoverable(group string) (*control.Queue, error) {
 	case c.controlLeaderless():
 		return nil, unsafe("the control group has no leader; if its majority is lost too, %s", recoverOffline)
 	case c.Registry.Queues[i].Metadata.DeletionTimestamp != 0:
-		return nil, unsafe("the queue is being deleted, which needs no majority")
+		return nil, unsafe("the %s is being deleted, which needs no majority", c.Registry.Queues[i].Noun())
 	case c.Registry.Queues[i].Status.ObservedGeneration == 0:
-		return nil, unsafe("the queue was never ready, so it holds no messages and is placed again by itself")
+		return nil, unsafe("the %s was never ready, so it holds no messages and is placed again by itself",
+			c.Registry.Queues[i].Noun())
 	}
 	return &c.Registry.Queues[i], nil
 }
@@ -151,7 +160,7 @@ func PlanRecovery(c *Cluster, group string) (a RecoverResponse, command control.
 	if err != nil {
 		return a, command, err
 	}
-	a = RecoverResponse{Group: group, Replicas: []RecoverReplica{}, Loss: LossOfAll, Empty: true}
+	a = RecoverResponse{Group: group, Replicas: []RecoverReplica{}, Loss: LossOfAllIn(q), Empty: true}
 	var survivors []candidate
 	var names []string
 	for i := range q.Status.Placement {
@@ -164,8 +173,8 @@ func PlanRecovery(c *Cluster, group string) (a RecoverResponse, command control.
 		}
 	}
 	if goesOn(q, survivors) {
-		return a, command, unsafe("a majority of the queue's replicas is running (%s), so it needs no recovery",
-			strings.Join(names, ", "))
+		return a, command, unsafe("a majority of the %s's replicas is running (%s), so it needs no recovery",
+			q.Noun(), strings.Join(names, ", "))
 	}
 	command = control.Recover{UID: q.Metadata.UID, Epoch: q.Status.Epoch}
 	var best candidate
@@ -174,7 +183,9 @@ func PlanRecovery(c *Cluster, group string) (a RecoverResponse, command control.
 			return a, command, err
 		}
 		command.Number, command.Replica = best.row.Number, best.row.Replica
-		a.Keep, a.Empty, a.Loss = best.Node, false, LossAfter(q, best.NextOffset, 0)
+		a.Keep = best.Node
+		a.Empty = false
+		a.Loss = LossAfter(q, best.NextOffset, 0)
 		if best.damage > 0 {
 			a.Loss += "; the earlier messages that are damaged on " + best.Node
 		}
@@ -235,8 +246,8 @@ func (c *Cluster) surveyReplica(q *control.Queue, row *control.Replica) (r candi
 			r.damage = g.Damage.Open
 		}
 		if g.Role == RoleLeader && !r.halted && !g.Dormant {
-			return r, unsafe("%s leads the queue, so it needs no recovery; if its majority was lost only seconds "+
-				"ago, try again", r.Node)
+			return r, unsafe("%s leads the %s, so it needs no recovery; if its majority was lost only seconds "+
+				"ago, try again", r.Node, q.Noun())
 		}
 		return r, nil
 	}

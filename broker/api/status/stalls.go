@@ -59,7 +59,7 @@ func WithStalls(health Health, groups []Group) Health {
 		}
 		name, list := "the control log", &health.Ready
 		if g.Queue != "" {
-			name, list = "queue "+g.Queue, &health.Queues
+			name, list = GroupInWords(g.Queue), &health.Queues
 		}
 		*list = append(*list, Problem{
 			Object: name, What: fmt.Sprintf("%d proposals wait and nothing was committed for %d ms", g.Waiting, g.StalledMS),

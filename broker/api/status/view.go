@@ -24,6 +24,9 @@ func QueueGroup(name string) string {
 	return "queue/" + name
 }
 
+// GroupInWords is QueueGroup for a sentence: queue NAME, or pool NAME.
+func GroupInWords(name string) string { return strings.Replace(QueueGroup(name), "/", " ", 1) }
+
 // FindGroup returns the index in the registry of the queue or the pool's record that a group's name stands for.
 func FindGroup(reg *Registry, group string) (at int, found bool) {
 	if pool, isPool := strings.CutPrefix(group, PoolGroup("")); isPool {
@@ -31,7 +34,7 @@ func FindGroup(reg *Registry, group string) (at int, found bool) {
 	}
 	name, isQueue := strings.CutPrefix(group, QueueGroup(""))
 	at, found = findRecord(reg.Queues, name)
-	return at, found && isQueue
+	return at, found && isQueue && !reg.Queues[at].Spec.IsPool
 }
 
 // view collects what the nodes report about one group.

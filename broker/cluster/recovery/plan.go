@@ -166,7 +166,7 @@ func (p *planner) chooseLogs() {
 		}
 		listed[q.Metadata.UID] = true
 		g := p.group(status.QueueGroup(q.Metadata.Name), q.Metadata.UID)
-		g.Loss = status.LossOfAll
+		g.Loss = status.LossOfAllIn(&q)
 		if c := g.kept(); c != nil {
 			g.Loss = status.LossAfter(&q, c.NextOffset, c.Discarded)
 		} else if q.Metadata.DeletionTimestamp != 0 {

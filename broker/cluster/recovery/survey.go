@@ -165,7 +165,9 @@ func (s *Survey) read(log *wal.Log, l *Log) error {
 		return err
 	}
 	kept, err := pool.PreviewOf(&raftstore.LogReader{Log: log})
-	l.Messages, l.Discarded, l.NextOffset = kept.Messages, kept.Discarded, kept.NextOffset
+	l.Messages = kept.Messages
+	l.Discarded = kept.Discarded
+	l.NextOffset = kept.NextOffset
 	return err
 }
 
