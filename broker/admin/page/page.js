@@ -17,6 +17,7 @@ import { refreshLatency } from "./modules/latency.js";
 import * as login from "./modules/login.js";
 import * as node from "./modules/node.js";
 import { Poller } from "./modules/poller.js";
+import * as pools from "./modules/pools.js";
 import * as queue from "./modules/queue.js";
 import * as list from "./modules/queues.js";
 import * as quotas from "./modules/quotas.js";
@@ -35,7 +36,7 @@ const tabs = { queue: "overview", node: "overview", exchange: "exchanges", conne
 const refreshers = {
   overview: list.showActions, queue: queue.refresh, exchanges: exchanges.refresh, exchange: exchange.refresh,
   connectors: connectors.refresh, clients: clients.refresh, connections: connections.refresh,
-  connection: connection.refresh, quotas: quotas.refresh,
+  connection: connection.refresh, quotas: quotas.refresh, pools: pools.refresh,
   issuers: issuers.refresh, defaults: defaults.refresh, node: () => node.show(place.name, latest),
 };
 
@@ -51,7 +52,7 @@ const details = new Poller(readDetails, showConnection);
 /** @returns {Place} */
 function placeInFragment() {
   const { hash } = location;
-  const [, listed] = /^#\/(defaults|quotas|exchanges|connectors|clients|issuers|connections)$/.exec(hash) ?? [];
+  const [, listed] = /^#\/(defaults|pools|quotas|exchanges|connectors|clients|issuers|connections)$/.exec(hash) ?? [];
   if (listed) return { view: listed, name: null };
   const [, view, name] = /^#\/(queue|exchange|connection|node)s\/(.+)$/.exec(hash) ?? [];
   if (!name) return { view: "overview", name: null };
@@ -141,7 +142,9 @@ login.onChange(() => {
   refresh();
 });
 list.onChange(() => overview.refresh());
-for (const view of [queue, defaults, quotas, exchanges, exchange, connectors, clients, issuers, connections, connection]) {
+for (const view of [
+  queue, defaults, pools, quotas, exchanges, exchange, connectors, clients, issuers, connections, connection,
+]) {
   view.onChange(() => details.refresh());
 }
 onChangeMade(refresh);

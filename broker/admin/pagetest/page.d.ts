@@ -31,6 +31,7 @@ interface Resource<Spec> {
 interface QueueSpec {
   replicas: number;
   durability: string;
+  pool?: string;
   compression?: string;
   drainDeadline?: string;
   limits?: Partial<Record<"messages" | "bytes" | "messageBytes" | "groupMessages", number | bigint>>;
@@ -72,7 +73,7 @@ interface MessageSelection { offsets: number[]; uid?: number; term?: number; ski
 interface SelectionResponse {
   count: number; held: number; gone: number; pending?: number; bytes?: number; notes?: string[];
 }
-interface QueueDefaultsSpec { match: string; queue: Partial<QueueSpec>; stream?: Partial<QueueSpec> }
+interface QueueDefaultsSpec { match: string; queue: Partial<QueueSpec>; stream?: Partial<QueueSpec>; pools?: string[] }
 type QueueDefaults = Resource<QueueDefaultsSpec>;
 type QuotaAmounts = Record<"queues" | "exchanges" | "bindings" | "bytes", number | bigint>;
 type QuotaSpec = { match: string } & Partial<QuotaAmounts>;
@@ -104,6 +105,8 @@ interface Reader {
 interface Gap { reason: string; from: number; end: number; cursor: string }
 interface DataLoss { count: number; acknowledged?: number; events: { fromOffset: number; term: number }[] }
 interface Queue extends Resource<QueueSpec> { live: Live | null }
+type Pool = Resource<{ replicas: number; durability: string }> &
+  { status: { queues: number; leader: string }; live: Live & { trouble?: string } | null };
 interface GroupState {
   health: string; why: string; remedy: string; leader: string; term: number; committed: number; changing: boolean;
   currentVoters: number[]; committedVoters: number[];

@@ -66,10 +66,13 @@ function showHealth({ healthy, counts, problems, problemCount }) {
     [`The first ${problems.length} of ${problemText}. `, el("code", "weida status"), " has more."]);
 }
 
+/** @type {Record<string, (name: string) => HTMLElement>} */
+const links = { queue: queueLink, node: nodeLink, pool: (name) => el("a", { href: "#/pools" }, name) };
+
 /** @param {Problem} problem */
 function problemItem({ object, state, why, remedy }) {
-  const [, kind, resource] = /^(queue|node)\/(.+)$/s.exec(object) ?? [];
-  const name = kind ? [kind + "/", (kind === "queue" ? queueLink : nodeLink)(resource)] : object;
+  const [, kind, resource] = /^(queue|node|pool)\/(.+)$/s.exec(object) ?? [];
+  const name = kind ? [kind + "/", links[kind](resource)] : object;
   return el("li", { "data-key": object + " " + state },
     el("div.line", badge(state), el("b", name), el("span", sentence(why))),
     remedy && el("small", sentence(remedy)));

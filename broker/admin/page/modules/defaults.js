@@ -3,7 +3,7 @@
 import { get, queuePath, request } from "./api.js";
 import { announceFailure, FieldError, openDialog } from "./dialog.js";
 import { byId, el, onAction, onPress } from "./dom.js";
-import { pattern, text } from "./fields.js";
+import { pattern, text, words } from "./fields.js";
 import * as format from "./format.js";
 import { stringify } from "./json.js";
 import { actionButton, badge, pairs, sentence } from "./parts.js";
@@ -18,6 +18,12 @@ const allFields = Object.values(defaultFields).flat();
 const streamFields = allFields.filter(({ path }) => !/^(delivery\.|limits\.(?!messageBytes)|virtualHost)/.test(path))
   .map((field) => ({ ...field, path: "stream." + field.path }));
 
+/** @type {import("./specform.js").Field} */
+const poolsField = {
+  path: "pools", label: "Pools", kind: words, blank: "none; such as a, b", whole: true,
+  hint: "A new queue joins the one with the fewest queues.",
+};
+
 /** @param {string} name */
 const pathOf = (name) => "v1/queuedefaults/" + encodeURIComponent(name);
 
@@ -28,7 +34,7 @@ const valueOf = (spec, field) => textOf(expandBackoff(spec), field);
 function row({ metadata: { name }, spec }) {
   const values = [
     ...allFields.map((field) => [field.path, valueOf(spec.queue, field)]),
-    ...streamFields.map((field) => [field.path, textOf(spec, field)]),
+    ...[poolsField, ...streamFields].map((field) => [field.path, textOf(spec, field)]),
   ].filter(([, value]) => value);
   /** @type {(action: string, label: string, classes?: string) => HTMLElement} */
   const button = (action, label, classes) =>
@@ -64,6 +70,7 @@ function formOf(spec) {
   const hint = "A queue's name, a prefix followed by *, or *@/. Only the most specific match counts.";
   const content = [
     form.add([{ path: "match", label: "Match", kind: pattern, blank: "such as shop/*", hint, whole: true }]),
+    form.add([poolsField]),
     Object.entries(defaultFields).map(([title, ofQueue], i) => {
       const fields = ofQueue.map((field) => ({ ...field, path: "queue." + field.path }));
       return el("details", i < 2 || form.hasValues(fields) ? { open: "" } : {}, el("summary", title), form.add(fields));

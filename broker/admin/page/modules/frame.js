@@ -12,7 +12,9 @@ import { currentToken } from "./token.js";
  */
 export function showFrame(tab, name) {
   const user = currentUser(), node = user && currentNode();
-  for (const id of ["tab-defaults", "tab-connectors", "tab-clients", "tab-issuers", "cluster-json", "metrics"]) {
+  for (const id of [
+    "tab-defaults", "tab-pools", "tab-connectors", "tab-clients", "tab-issuers", "cluster-json", "metrics",
+  ]) {
     byId(id).hidden = !seesCluster();
   }
   byId("tab-exchanges").hidden = !seesExchanges();

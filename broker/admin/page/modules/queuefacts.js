@@ -93,6 +93,7 @@ export function showPolicy(spec, taken) {
   ];
   render(byId("policy"), pairs([
     ["Storage", `${format.counted(replicas, "replica")}, ${durability}`],
+    spec.pool ? ["Pool", spec.pool] : false,
     ["Compression", or(compression, "none")],
     ["Limits", or(bounds.filter(Boolean).join(", "), "default")],
     length ? [rejects ? "Refuses messages beyond" : "Drops the oldest beyond", length] : false,
@@ -120,7 +121,7 @@ export function showPolicy(spec, taken) {
 }
 
 /** @type {(live: Live | null, spec: QueueSpec) => void} */
-export function showCounts(live, { stream, delays }) {
+export function showCounts(live, { stream, delays, pool }) {
   const forWorkers = !stream && !delays;
   /** @param {(keyof LiveCounts)[]} names */
   const counts = (...names) => names.map((name) => countOf(live, name)).join(" / ");
@@ -138,7 +139,7 @@ export function showCounts(live, { stream, delays }) {
     ["Keys remembered / repeats", counts("keys", "repeats")],
     live?.keyWindowSeconds ? ["Keys last only", el("span.warn", format.age(live.keyWindowSeconds))] : false,
     !stream && ["Size of the messages", format.bytes(live?.bytes)],
-    ["On the leader's disk", format.bytes(live?.diskBytes)],
+    !pool && ["On the leader's disk", format.bytes(live?.diskBytes)],
   ]));
 }
 

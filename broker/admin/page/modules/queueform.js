@@ -74,6 +74,10 @@ const sections = {
     { path: "restoring", label: "Waits for a restore", kind: flag, options: noOrYes },
   ],
   "Placement and deletion": [
+    {
+      path: "pool", label: "Pool", kind: text, blank: "none", whole: true,
+      hint: "The queue has the replicas, the durability and the nodes of its pool. Its pool cannot be changed later.",
+    },
     { path: "placement.nodes", label: "Nodes", kind: words, blank: "any; such as n1, n2, n3" },
     { path: "placement.preferredLeader", label: "Preferred leader", kind: word, blank: "any" },
     { path: "drainDeadline", label: "Time to drain", kind: duration, blank: "5m" },
@@ -108,7 +112,7 @@ export function expandBackoff(spec) {
 }
 
 /** @param {Field} field */
-const fitsStream = ({ path }) => path === "limits.messageBytes" || !/^(delivery|limits|lifetime)\./.test(path);
+const fitsStream = ({ path }) => path === "limits.messageBytes" || !/^(delivery|limits|lifetime)\.|^pool$/.test(path);
 
 /** @type {(form: SpecForm<QueueSpec>, stream?: boolean) => Child} */
 function specFields(form, stream) {
@@ -130,7 +134,7 @@ async function missingRoute({ delivery: { deadLetterQueue: queue, deadLetterExch
 
 export function createQueue() {
   const replicas = (currentNode()?.members ?? 1) >= 3 ? 3 : 1;
-  const form = new SpecForm({ replicas, durability: "flushed" }, expandBackoff);
+  const form = new SpecForm(/** @type {QueueSpec} */ ({ replicas, durability: "flushed" }), expandBackoff);
   const hint = isAdmin() ? undefined : "You may create " + patterns("admin").join(", ");
   const { input, element } = labelled("metadata.name", { label: "Name", kind: text, hint });
   openDialog({
@@ -143,6 +147,7 @@ export function createQueue() {
       if (name.trim() !== name) throw new FieldError(input.name, "The name begins or ends with a space.");
       // The node chooses the replicas unless the user has. A value that the user has entered yields to no default.
       const entered = form.entered(), spec = { ...form.edited(), ...!entered.includes("replicas") && { replicas: 0 } };
+      if (spec.pool && !entered.includes("durability")) spec.durability = ""; // it takes that of the pool
       const keep = Object.values(defaultFields).flat().map(({ path }) => path).filter((path) => entered.includes(path))
         .filter((path) => !/deadLetter|virtualHost/.test(path)).map((path) => path.replace(/backoff\..*/, "backoff"));
       const query = { defaults: 1, ...keep.length > 0 && { keep: keep.join() } };
