@@ -339,3 +339,15 @@ func TestExchangesInACluster(t *testing.T) {
 		expect("after the deletion", err, func() bool { return len(to) == 0 })
 	})
 }
+
+func TestQueuesOfAPoolKeepTheirOwnMessages(t *testing.T) {
+	withNode(t, func(a app) {
+		a.Change(control.Mutation{Verb: control.Apply, Kind: control.KindPool, Name: "p", Pool: new(control.PoolSpec)})
+		for _, name := range []string{"q", "other"} {
+			a.MakeQueue(name, control.QueueSpec{Pool: "p"})
+			a.Store(a.client, name, message(name+" 1"), message(name+" 2"))
+		}
+		a.expect("q", "q 1", "q 2")
+		a.expect("other", "other 1", "other 2")
+	})
+}

@@ -156,7 +156,9 @@ func WantNotices(c *inprocess.Cluster, queue, reasons, text string) {
 func (r *Cluster) Leads(queue string) (at int) {
 	r.T.Helper()
 	r.Until("somebody leads", func() bool {
-		at = slices.IndexFunc(r.Nodes, func(n *broker.Node) bool { return roleOf(n, queue) == status.RoleLeader })
+		at = slices.IndexFunc(r.Nodes, func(n *broker.Node) bool {
+			return n != nil && roleOf(n, queue) == status.RoleLeader
+		})
 		return at >= 0
 	})
 	return at

@@ -1,0 +1,2 @@
+// Package pools tests queues that share the group of a pool.
+package pools
