@@ -28,12 +28,13 @@ func newCreate() *cobra.Command {
 			"  weida create queue audit --durability written --messages 100000 --bytes 1GiB\n" +
 			"  weida create queue jobs --max-attempts 5 --backoff 1s --max-backoff 1m --dead-letter-queue failed\n" +
 			"  weida create queue clicks --stream --history-age 7d --history-bytes 100Gi\n" +
+			"  weida create queue acme --pool customers\n" +
 			"  weida create exchange events --type topic\n" +
 			"  weida create -f orders.yaml",
 		Args:              cobra.MaximumNArgs(2),
 		ValidArgsFunction: completeWords("queue", "exchange"),
 	}
-	cmd.AddCommand(newCreateQuota())
+	cmd.AddCommand(newCreatePool(), newCreateQuota())
 	var f createFlags
 	f.add(cmd)
 	o, r := putFlags(cmd, control.Create), review{yes: yesFlag(cmd)}
@@ -74,6 +75,7 @@ func (f *createFlags) add(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&f.exchange.AlternateExchange, "alternate-exchange", "",
 		"pass the messages that no binding of an exchange matches to `EXCHANGE`")
 	_ = cmd.RegisterFlagCompletionFunc("durability", completeFlag("flushed", "written")) // the flag exists
+	_ = cmd.RegisterFlagCompletionFunc("pool", completeFlagNames(control.KindPool))
 	_ = cmd.RegisterFlagCompletionFunc("compression", completeFlag("none", "s2", "zstd"))
 	_ = cmd.RegisterFlagCompletionFunc("type",
 		completeFlag("direct", "fanout", "topic", "headers", "x-consistent-hash", "x-modulus-hash"))
@@ -111,8 +113,8 @@ func (f *createFlags) manifests(cmd *cobra.Command, args []string) ([]*adminclie
 	}
 	switch {
 	case t.kind != control.KindQueue && !isExchange || len(t.names) != 1:
-		return nil, errors.New("create takes `queue NAME` or `exchange NAME`, or -f FILE for anything else; nothing was " +
-			"changed")
+		return nil, errors.New("create takes `queue NAME`, `exchange NAME`, `pool NAME` or `quota NAME`, or -f FILE for " +
+			"anything else; nothing was changed")
 	case isExchange && queueFlag != "":
 		return nil, fmt.Errorf("--%s applies to queues, and an exchange stores no messages; nothing was changed", queueFlag)
 	case isExchange:

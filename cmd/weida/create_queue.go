@@ -30,9 +30,9 @@ type sizeFlag struct {
 func (f *queueFlags) define() *pflag.FlagSet {
 	f.set = pflag.NewFlagSet("queue", pflag.ContinueOnError)
 	s, p := &f.spec, &f.spec.Delivery
-	f.set.IntVar(&s.Replicas, "replicas", 0, "keep `N` replicas; the default is 3 if there are three nodes, else 1")
-	f.set.StringVar((*string)(&s.Durability), "durability", "flushed",
-		"durability `LEVEL` of the replicas: flushed or written")
+	addReplicaFlags(f.set, &s.Replicas, &s.Durability)
+	f.set.StringVar(&s.Pool, "pool", "",
+		"share the group of `POOL`, and take its replicas and durability; '' joins no pool from defaults")
 	f.set.StringVar((*string)(&s.Compression), "compression", "none", "compress bodies with `CODEC`: none, s2 or zstd")
 	f.set.Uint64Var(&s.Limits.Messages, "messages", 0, "hold at most `N` messages; 0 uses the default")
 	f.size(&s.Limits.Bytes, "bytes",
@@ -82,6 +82,12 @@ func (f *queueFlags) define() *pflag.FlagSet {
 	return f.set
 }
 
+// addReplicaFlags adds the flags that a queue and a pool have.
+func addReplicaFlags(set *pflag.FlagSet, replicas *int, durability *control.Durability) {
+	set.IntVar(replicas, "replicas", 0, "keep `N` replicas; the default is 3 if there are three nodes, else 1")
+	set.StringVar((*string)(durability), "durability", "flushed", "durability `LEVEL` of the replicas: flushed or written")
+}
+
 func (f *queueFlags) duration(field *control.Duration, name, usage string) {
 	f.set.DurationVar((*time.Duration)(field), name, 0, usage)
 }
@@ -107,7 +113,7 @@ var flagFields = map[string]string{
 	"message-bytes": "limits.messageBytes", "drain-deadline": "drainDeadline",
 	"deduplication-keys": "deduplication.keys", "deduplication-window": "deduplication.window",
 	"max-attempts": "delivery.maxAttempts", "backoff": "delivery.backoff", "ack-timeout": "delivery.ackTimeout",
-	"ttl": "delivery.ttl", "single-active-consumer": "delivery.singleActiveConsumer",
+	"ttl": "delivery.ttl", "single-active-consumer": "delivery.singleActiveConsumer", "pool": "pool",
 }
 
 // defaults keeps the QueueDefaults from each flag that was given, also if its value is 0.

@@ -42,7 +42,7 @@ func TestPlainFieldsHaveFlagsAndAreDescribed(t *testing.T) {
 
 func TestCreateSendsOnlyGivenFlags(t *testing.T) {
 	for args, want := range map[string]string{
-		"": `{}`, "--replicas=1": `{"replicas":1}`,
+		"": `{}`, "--replicas=1": `{"replicas":1}`, "--pool=p": `{"pool":"p"}`,
 		"--compression=none --ttl=1s": `{"compression":"none","delivery":{"ttl":"1s"}}`,
 	} {
 		var flags queueFlags

@@ -20,6 +20,7 @@ import (
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/exit"
 	"weida/cmd/weida/internal/terminal"
+	"weida/internal/lists"
 )
 
 func newApplyDefaults() *cobra.Command {
@@ -192,11 +193,14 @@ func defaultValues(v control.DefaultValues) (list []string) {
 	return list
 }
 
-// allDefaultValues returns the values for queues, and then those for streams.
+// allDefaultValues returns the values for queues, those for streams, and the pools.
 func allDefaultValues(spec control.QueueDefaultsSpec) []string {
 	list := defaultValues(spec.Queue)
 	for _, value := range defaultValues(spec.Stream) {
 		list = append(list, "stream."+value)
+	}
+	if len(spec.Pools) > 0 {
+		list = append(list, "pools "+strings.Join(lists.Map(spec.Pools, wording.Word), " "))
 	}
 	return list
 }

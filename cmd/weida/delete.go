@@ -22,7 +22,7 @@ func newDelete() *cobra.Command {
 		Long: "Deletes resources. A deleted queue refuses new messages, and consumers can drain it until the\n" +
 			"deadline. It is then removed with any remaining messages. Repeating the command can only shorten the\n" +
 			"deadline. A client is deleted at once, which revokes its key. So is an exchange, with the bindings from\n" +
-			"and to it. A queue's history is deleted with it.\n\n" +
+			"and to it. A queue's history is deleted with it. A pool can be deleted once its queues are gone.\n\n" +
 			"The command asks before it deletes messages or ends a route. Without a terminal it changes nothing then,\n" +
 			"unless it has --yes.\n\n" +
 			"The command returns once the deletion is committed, after which it survives crashes. Use --wait to\n" +
@@ -120,7 +120,7 @@ func (d deletion) run(cmd *cobra.Command, args []string, asJSON bool) error {
 		if d.DryRun {
 			result = "would be deleted"
 		}
-		if it != nil && !asJSON && it.Metadata.DrainUntil != 0 {
+		if it != nil && !asJSON && it.Metadata.DrainUntil != 0 && t.kind != control.KindPool {
 			result += ", " + drainText(it)
 		}
 		if !r.print(t.kind, name, result, it, err) {

@@ -115,6 +115,8 @@ func describe(out io.Writer, it *adminclient.Resource, members map[string]string
 		return errors.Join(decoded("spec", it.Spec, s.issuer), s.w.Flush())
 	case control.KindConnector:
 		err = decoded("spec", it.Spec, func(spec control.ConnectorSpec) { s.connector(it, spec) })
+	case control.KindPool:
+		err = decoded("pool", it.JSON, s.pool)
 	case control.KindQueue:
 		err = decoded("spec", it.Spec, func(spec control.QueueSpec) { s.queue(it, spec) })
 	default:
@@ -133,7 +135,7 @@ func describe(out io.Writer, it *adminclient.Resource, members map[string]string
 	if it.Status.Step != control.Steady {
 		s.row("", "its members are being changed: %s", it.Status.Step)
 	}
-	if len(it.Status.Placement) == 0 {
+	if len(it.Status.Placement) == 0 && adminclient.PoolOf(it.Spec) == "" {
 		s.row("placement", "none yet")
 	}
 	for i, c := range it.Status.Conditions {
@@ -142,10 +144,10 @@ func describe(out io.Writer, it *adminclient.Resource, members map[string]string
 	if len(it.Status.Conditions) == 0 {
 		s.row("conditions", "none")
 	}
-	if it.Kind == control.KindQueue {
-		s.live(it)
-	} else {
+	if it.Kind == control.KindConnector {
 		s.activity(it)
+	} else {
+		s.live(it)
 	}
 	return s.w.Flush()
 }
@@ -213,6 +215,7 @@ func onlyFirst(i int, name string) string {
 func (s sheet) queue(it *adminclient.Resource, spec control.QueueSpec) {
 	s.row("spec", "replicas %d · durability %s · drain deadline %v", spec.Replicas, spec.Durability,
 		time.Duration(spec.DrainDeadline))
+	s.optional("pool", "%s, whose replicas and leader it shares", spec.Pool)
 	l := spec.Limits
 	rest := append([]string{limit(l.MessageBytes, wording.Size)}, plainFields(control.QueueSpec{Limits: l})...)
 	s.row("limits", "messages %s · bytes %s · bytes of a message %s",
@@ -242,7 +245,11 @@ func (s sheet) queue(it *adminclient.Resource, spec control.QueueSpec) {
 	s.takenDefaults(it.Status.Defaults, spec)
 	s.untakenDefaults(adminclient.As[status.Queue](it).Status.UntakenDefaults)
 	s.optional("set by", "client %s", it.Status.SetBy)
-	if p := spec.Placement; len(p.Nodes) > 0 || p.PreferredLeader != "" {
+	s.pins(spec.Placement)
+}
+
+func (s sheet) pins(p control.PlacementSpec) {
+	if len(p.Nodes) > 0 || p.PreferredLeader != "" {
 		s.row("pinned to", "%s · preferred leader %s", strings.Join(p.Nodes, ", "), cmp.Or(p.PreferredLeader, "none"))
 	}
 }
@@ -374,15 +381,20 @@ func (s sheet) node(it *adminclient.Resource, n status.Member, now time.Time) {
 	}
 }
 
-// live shows the counters of a running queue.
+// live shows the counters of a running queue or pool.
 func (s sheet) live(it *adminclient.Resource) {
 	l := it.Live
 	if l == nil {
 		s.row("leader", "%s", cmp.Or(it.Leader, "none that answers"))
-		s.row("messages", "not known: the queue's leader or owner did not answer; see `%s status`", wording.Self())
+		s.row("messages", "not known: the %s's leader or owner did not answer; see `%s status`", adminclient.Word(it.Kind),
+			wording.Self())
 		return
 	}
 	s.row("leader", "%s · term %d", l.Leader, l.Term)
+	if it.Kind == control.KindPool {
+		s.poolLive(l)
+		return
+	}
 	if l.Dormant {
 		s.row("dormant", "its replicas are closed, and open at its next use")
 	}
@@ -404,7 +416,11 @@ func (s sheet) live(it *adminclient.Resource) {
 	}
 	s.row("returned", "%d times a message was released%s", l.Released,
 		wording.UnlessZero(" · %d times an ack timed out", l.TimedOut))
-	s.row("bytes", "%s of bodies · %s on disk", wording.Size(l.Bytes), wording.Size(l.DiskBytes))
+	onDisk := wording.Size(l.DiskBytes) + " on disk"
+	if adminclient.PoolOf(it.Spec) != "" {
+		onDisk = "stored in the log of its pool"
+	}
+	s.row("bytes", "%s of bodies · %s", wording.Size(l.Bytes), onDisk)
 	s.row("used by", "%d subscriptions · %d consumers now · %d producers with an id", l.Subscriptions, l.Consumers,
 		l.Producers)
 	if l.StalledSeconds > 0 {

@@ -22,7 +22,7 @@ const holdersShown = 10
 
 // showBacklog prints why a queue has messages, if it has any.
 func showBacklog(cmd *cobra.Command, a *adminclient.Client, it *adminclient.Resource) error {
-	if it.Live == nil || it.Live.Present() == 0 {
+	if it.Kind == control.KindPool || it.Live == nil || it.Live.Present() == 0 {
 		return nil
 	}
 	b, err := a.Backlog(cmd.Context(), it.Metadata.Name)

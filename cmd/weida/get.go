@@ -22,12 +22,14 @@ import (
 	"weida/broker/control/kinds"
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/exit"
+	"weida/internal/lists"
 	"weida/internal/text/input/document"
 )
 
 func newGet() *cobra.Command {
+	others := lists.Filter(kinds.All, func(k kinds.Row) bool { return k.Kind != control.KindQueue })
 	cmd := &cobra.Command{
-		Use: "get queues|queue NAME…|" + strings.Join(kinds.Texts(kinds.All[1:], kinds.Row.Plural), "|") +
+		Use: "get queues|queue NAME…|" + strings.Join(kinds.Texts(others, kinds.Row.Plural), "|") +
 			"|all|subscriptions QUEUE|" +
 			"producers QUEUE|connections [CLIENT]|consumers [QUEUE]|message-groups QUEUE [GROUP]|readers QUEUE|" +
 			"limits [CLIENT]",
@@ -80,8 +82,8 @@ func newGet() *cobra.Command {
 		case err != nil:
 			return err
 		case *follow && t.all:
-			return errors.New("--watch needs a single resource kind; use `queues`, `exchanges`, `connectors`, `clients` " +
-				"or `nodes`")
+			return errors.New("--watch needs a single resource kind; use `queues`, `pools`, `exchanges`, `connectors`, " +
+				"`clients` or `nodes`")
 		case *follow && form == "yaml":
 			return errors.New("--watch does not support -o yaml; use a table or -o json")
 		}
@@ -117,7 +119,7 @@ func sayEmpty(t target) {
 	first := t.kinds()[0]
 	what := first.Plural()
 	if t.all {
-		what = "resources"
+		what, first = "resources", kinds.Of(control.KindQueue)
 	}
 	fmt.Fprintf(os.Stderr, "there are no %s; create one with `%s %s`\n", what, wording.Self(),
 		cmp.Or(first.Create, "apply -f FILE"))

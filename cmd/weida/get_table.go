@@ -21,30 +21,38 @@ import (
 
 // printTables prints one table per kind, each followed by its problems.
 func printTables(out io.Writer, items []*adminclient.Resource, wide bool, now time.Time) error {
-	for i, k := range kinds.All {
+	gap := ""
+	for _, k := range kinds.All {
 		some := slices.DeleteFunc(slices.Clone(items), func(it *adminclient.Resource) bool { return it.Kind != k.Kind })
 		if len(some) == 0 {
 			continue
 		}
-		if i > 0 && len(some) < len(items) {
-			fmt.Fprintln(out)
-		}
+		fmt.Fprint(out, gap)
+		gap = "\n"
 		w := tabwriter.NewWriter(out, 0, 8, 2, ' ', 0)
 		onExchanges := k.Kind == control.KindClient && slices.ContainsFunc(some, func(it *adminclient.Resource) bool {
 			return listsExchanges(adminclient.As[control.Client](it).Spec)
 		})
 		temporary := slices.ContainsFunc(some, func(it *adminclient.Resource) bool { return lifetimeOf(it) != "" })
 		kept := slices.ContainsFunc(some, func(it *adminclient.Resource) bool { return historyOf(it) != "" })
+		pooled := slices.ContainsFunc(some, func(it *adminclient.Resource) bool { return adminclient.PoolOf(it.Spec) != "" })
+		delayed := slices.ContainsFunc(some, func(q *adminclient.Resource) bool {
+			return q.Live != nil && q.Live.Delayed > 0
+		})
+		dead := slices.ContainsFunc(some, func(q *adminclient.Resource) bool { return q.Live != nil && q.Live.Dead > 0 })
 		for i, it := range some {
 			r := rowOf(it, wide, now)
 			if k.Kind == control.KindQueue {
-				r.addCounts(it.Live, some, wide)
+				r.addCounts(it.Live, wide, delayed, dead)
 			}
 			if temporary {
 				r.add("LIFETIME", wording.OrDash(lifetimeOf(it)))
 			}
 			if kept {
 				r.add("HISTORY", wording.OrDash(historyOf(it)))
+			}
+			if pooled {
+				r.add("POOL", wording.OrDash(adminclient.PoolOf(it.Spec)))
 			}
 			if onExchanges {
 				r.addExchangePermissions(it)
@@ -70,16 +78,17 @@ func printTables(out io.Writer, items []*adminclient.Resource, wide bool, now ti
 				fmt.Fprintf(os.Stderr, "! the dead messages of %s/%s wait: %s\n", k.Word(),
 					wording.Visible(it.Metadata.Name), wording.Printable(it.Live.DeadLetterTrouble))
 			}
-			if k.Kind == control.KindQueue && it.Live == nil && it.Status.Phase == control.Ready {
+			hasLeader := k.Kind == control.KindQueue || k.Kind == control.KindPool
+			if hasLeader && it.Live == nil && it.Status.Phase == control.Ready {
 				unseen++
 			}
 			warn(it)
 			warnOfActivity(it)
 		}
 		if unseen > 0 {
-			fmt.Fprintf(os.Stderr, "! the leader or owner of %d of these queues did not answer (shown as "+
+			fmt.Fprintf(os.Stderr, "! the leader or owner of %d of these %s did not answer (shown as "+
 				"dashes); see `%s status`\n",
-				unseen, wording.Self())
+				unseen, k.Noun, wording.Self())
 		}
 	}
 	return nil
@@ -109,6 +118,8 @@ func rowOf(it *adminclient.Resource, wide bool, now time.Time) *row {
 	switch it.Kind {
 	case control.KindQueue:
 		r.addQueue(it, wide, created)
+	case control.KindPool:
+		r.addPool(it, wide, created)
 	case control.KindConnector:
 		r.addConnector(it, wide, created)
 	case control.KindClient:
@@ -147,21 +158,21 @@ func (r *row) addQueue(it *adminclient.Resource, wide bool, created string) {
 		r.addIf(known, "TERM", live.Term)
 		r.addVersions(it)
 		r.addIf(known, "CONSUMERS", live.Consumers)
-		r.addIf(known, "ON DISK", wording.Size(live.DiskBytes))
+		r.addIf(known && spec.Pool == "", "ON DISK", wording.Size(live.DiskBytes))
 	}
 }
 
 // addCounts appends the columns of a queue that a watch lacks. DELAYED and DEAD appear only if one of the queues has
 // such messages. They come last, so that the other columns keep their positions.
-func (r *row) addCounts(live *status.Live, queues []*adminclient.Resource, wide bool) {
+func (r *row) addCounts(live *status.Live, wide, delayed, dead bool) {
 	known, live := live != nil, cmp.Or(live, new(status.Live))
 	if wide {
 		r.add("OLDEST", oldestAge(live))
 	}
-	if slices.ContainsFunc(queues, func(q *adminclient.Resource) bool { return q.Live != nil && q.Live.Delayed > 0 }) {
+	if delayed {
 		r.addIf(known, "DELAYED", live.Delayed)
 	}
-	if slices.ContainsFunc(queues, func(q *adminclient.Resource) bool { return q.Live != nil && q.Live.Dead > 0 }) {
+	if dead {
 		r.addIf(known, "DEAD", live.Dead)
 	}
 }

@@ -22,8 +22,8 @@ var helpDetails = map[string]string{
   Each node also gets an AMQP listener on a free loopback port, with declare: admin and the user guest.
   dev prints the URLs. It adds no listener to a node file that has amqp: {} or adminMessages: false.
 
-  --apply removes no binding, and no queue may have more replicas than there are nodes. With --user
-  guest, your password replaces the password guest.
+  --apply removes no binding, and no queue or pool may have more replicas than there are nodes. With
+  --user guest, your password replaces the password guest.
 
   With --amqp, further nodes take the next ports. Addresses, the memory budget and --redo stay in the
   node files for later starts. Only the AMQP listener can be on another interface than loopback. It then
@@ -52,7 +52,8 @@ var helpDetails = map[string]string{
 	"apply": `
   A queue that is refused because of the rules for dead-letter queues is sent again after the other
   resources, and its result comes last. One file can therefore change a queue and its dead-letter queue
-  in either order. --dry-run and diff check each resource against the cluster as it is.
+  in either order. --dry-run and diff check each resource against the cluster as it is, but a queue
+  may join a pool of the input.
 
   The result of an exchange with spec.bindings comes last too. If a binding is refused, a new exchange
   remains without any.
@@ -63,7 +64,7 @@ var helpDetails = map[string]string{
 
   Whatever the order of a file, a route begins only when its target is complete. The command sends:
 
-  - policies, from the highest priority down, and then the other resources
+  - policies, from the highest priority down, then pools, and then the other resources
   - each exchange's new bindings and alternate exchange, before those of the exchanges that lead to it
   - changes to the dead-letter exchange of existing queues
   - policies that destroy or weaken something, in an order that avoids it if possible
@@ -85,6 +86,8 @@ var helpDetails = map[string]string{
 
   - READY, UNSETTLED, DELAYED, DEAD, HISTORY: Counts of messages. A dead one waits for its move to the
     dead-letter queue. The last three appear only if a queue has such messages.
+  - POOL: the pool of a queue; it appears only if a queue has one. ON DISK is then that of the pool.
+  - MESSAGES: all that the queues of a pool hold
   - BINDINGS: the bindings that lead from an exchange
   - EVIDENCE, LOSS: as in a connector's spec; FOUND EVIDENCE, FOUND LOSS and BASIS are from its activity
   - REPLICAS, LEADS: the replicas of queues that a node holds, and the groups that it leads
@@ -133,8 +136,9 @@ var helpDetails = map[string]string{
   Each exchange has keepOtherBindings, so an apply removes no binding. An exchange with more than 5,000
   bindings is repeated, with a part of them each time.
 
-  The export leaves out queues that are being deleted, a queue's placement, and a connector's node,
-  position, files and credentials. A connector starts when it is applied. Without --tokens, an apply
+  The export leaves out queues that are being deleted, the placement of a queue or a pool, the replicas
+  and durability of a queue in a pool, and a connector's node, position, files and credentials.
+  A connector starts when it is applied. Without --tokens, an apply
   keeps the tokens that a client has there. What a client has set up keeps that client's name, in
   createdBy or setBy.
 
@@ -186,8 +190,8 @@ var helpDetails = map[string]string{
   Single-replica queues pass the check, even if they are unavailable already.`,
 
 	"quorum describe": `
-  control is the control group; write queue/control for a queue of that name. -o json prints the answer
-  of POST /v1/quorum/describe.
+  control is the control group; write queue/control for a queue of that name. Write queue/pool/NAME for
+  a queue whose name begins with pool/. -o json prints the answer of POST /v1/quorum/describe.
 
   An abandoned replica is Lost until it is replaced, and does not count as a lagging follower. If a
   group cannot be described, the others are still shown, and the exit status is 3.`,
@@ -202,8 +206,8 @@ var helpDetails = map[string]string{
   directory. A refusal of the plan has status 3. -o json prints the plan, or for queues a list of plans.`,
 
 	"quorum acknowledge-loss": `
-  --term takes only one queue. The command needs admin on the queue, and a leader of the queue. Every
-  queue is tried. -o json prints the answer of the admin API for each.`,
+  --term takes only one queue or pool. The command needs admin on the queue, and a leader of the queue.
+  Every queue is tried. -o json prints the answer of the admin API for each.`,
 
 	"node add": `
   An existing folder is never overwritten. The node gets the https port if ca.key is beside your context

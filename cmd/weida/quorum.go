@@ -34,17 +34,19 @@ func newQuorum() *cobra.Command {
 	return cmd
 }
 
-// groupName converts an argument to a group name. A queue named control must be written queue/control.
+// groupName converts an argument to a group name. A queue named control or pool/NAME needs the prefix queue/.
 func groupName(arg string) string {
-	if arg == status.ControlName || strings.HasPrefix(arg, "queue/") {
+	if arg == status.ControlName || strings.HasPrefix(arg, "queue/") || isPoolGroup(arg) {
 		return arg
 	}
 	return status.QueueGroup(arg)
 }
 
+func isPoolGroup(group string) bool { return strings.HasPrefix(group, status.PoolGroup("")) }
+
 func newQuorumDescribe() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "describe QUEUE|control…",
+		Use:   "describe QUEUE|pool/NAME|control…",
 		Short: "show the leader and voters of groups",
 		Long: "Shows each group as its leader sees it. --status prints the term, the commit index, and the current\n" +
 			"and committed voters. An uncommitted membership change appears only in the current voters.\n" +
@@ -278,7 +280,7 @@ func lostStatus(s *status.ReplicaState) string {
 
 func newQuorumTransfer() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "transfer-leader QUEUE|control NODE",
+		Use:   "transfer-leader QUEUE|pool/NAME|control NODE",
 		Short: "transfer the leadership of a group to another node",
 		Long: "Transfers leadership to a voter that is in sync. Producers and consumers are redirected to the new\n" +
 			"leader.",
@@ -322,10 +324,22 @@ func transferText(t *status.TransferResponse, waited bool) string {
 // leader then tries it again.
 const transferWait = 10 * time.Second
 
-// completeGroup offers the control group and the queues, then, for a transfer, the nodes.
+// completeGroup offers the control group, the pools and the queues, then, for a transfer, the nodes.
 func completeGroup(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
 	if len(args) == 1 && strings.HasPrefix(cmd.Use, "transfer-leader") {
 		return namesOf(cmd, control.KindNode), cobra.ShellCompDirectiveNoFileComp
 	}
-	return append([]string{status.ControlName}, namesOf(cmd, control.KindQueue)...), cobra.ShellCompDirectiveNoFileComp
+	return append([]string{status.ControlName}, poolsAndQueues(cmd)...), cobra.ShellCompDirectiveNoFileComp
+}
+
+// poolsAndQueues returns the pools and the queues as the quorum commands take them.
+func poolsAndQueues(cmd *cobra.Command) []string {
+	names := lists.Map(namesOf(cmd, control.KindPool), status.PoolGroup)
+	for _, name := range namesOf(cmd, control.KindQueue) {
+		if isPoolGroup(name) {
+			name = status.QueueGroup(name)
+		}
+		names = append(names, name)
+	}
+	return names
 }

@@ -32,11 +32,12 @@ type recoverFlags struct {
 
 func newQuorumRecover() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "recover QUEUE… | --config FILE",
+		Use:   "recover QUEUE|pool/NAME… | --config FILE",
 		Short: "continue a queue or the whole cluster after its majority is lost",
 		Long: "Continues from the most advanced surviving replica. What only the lost replicas held is lost, so run\n" +
 			"--dry-run first. It asks for confirmation; without a terminal, --yes is required.\n\n" +
-			"With QUEUE, it recovers those queues in a running cluster whose control group has its majority.\n\n" +
+			"With QUEUE, it recovers those queues in a running cluster whose control group has its majority.\n" +
+			"With pool/NAME, it recovers all queues of that pool together.\n\n" +
 			"With --config, it recovers the control group and all queues in the data directory of a stopped node.\n" +
 			"Members that are not named are removed. If survivors are on several hosts, save a survey on each, copy\n" +
 			"the files to all of them, and run the command on each with every --survey.",
@@ -150,11 +151,19 @@ func printQueuePlan(out io.Writer, p *status.RecoverResponse) {
 			fmt.Fprintf(w, "%s\t%s\t-\t-\t-\t-\tgive up: %s\n", p.Group, r.Node, r.Why)
 			continue
 		}
-		fmt.Fprintf(w, "%s\t%s\t%d\t%d\t%d\t%d\t%s\n", p.Group, r.Node, r.Term, r.Index, r.Messages, r.NextOffset,
-			keepOrAside(r.Node == p.Keep))
+		fmt.Fprintf(w, "%s\t%s\t%d\t%d\t%d\t%s\t%s\n", p.Group, r.Node, r.Term, r.Index, r.Messages,
+			nextOffsetOf(p.Group, r.NextOffset), keepOrAside(r.Node == p.Keep))
 	}
 	_ = table.Flush() // a write error shows on the next write, or at exit
 	fmt.Fprintf(out, "\nMay be lost:\n  %s: %s\n\n", p.Group, p.Loss)
+}
+
+// nextOffsetOf formats the next offset of a group. A pool has none, because each of its queues has its own.
+func nextOffsetOf(group string, offset uint64) string {
+	if isPoolGroup(group) {
+		return "-"
+	}
+	return fmt.Sprint(offset)
 }
 
 func keepOrAside(keep bool) string {
@@ -271,7 +280,7 @@ func printClusterPlan(out io.Writer, p *broker.RecoveryPlan) {
 			case g.Name == status.ControlName:
 				fmt.Fprintf(w, "%d\t%d\t-\t-\t%s\n", c.Term, c.Index, plan)
 			default:
-				fmt.Fprintf(w, "%d\t%d\t%d\t%d\t%s\n", c.Term, c.Index, c.Messages, c.NextOffset, plan)
+				fmt.Fprintf(w, "%d\t%d\t%d\t%s\t%s\n", c.Term, c.Index, c.Messages, nextOffsetOf(g.Name, c.NextOffset), plan)
 			}
 		}
 	}

@@ -323,6 +323,9 @@ func writeNotices(b *bytes.Buffer, list []status.Notice, all bool) {
 	}
 	if slices.ContainsFunc(list, func(n status.Notice) bool { return n.Reason == status.ReasonDataLoss }) {
 		fmt.Fprintf(b, "once a loss is dealt with, `%s quorum acknowledge-loss QUEUE` ends its report\n", wording.Self())
+		if hidden > 0 {
+			b.WriteString("in place of QUEUE, pool/NAME stands for the queues of a pool, and --all for every queue\n")
+		}
 	}
 }
 

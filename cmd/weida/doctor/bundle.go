@@ -87,6 +87,7 @@ var sources = []source{
 	{"groups.json", "what this node knows of its groups", ask[factsDoc]("/v1/local/groups")},
 	{"quorum.json", "leaders and voters, as `weida quorum describe -o json`", quorum},
 	{"nodes.json", "the members of the cluster", ask[nodesDoc]("/v1/nodes")},
+	{"pools.json", "the registry: pools", ask[poolsDoc]("/v1/pools")},
 	{"queues.json", "the registry: queues", ask[queuesDoc]("/v1/queues")},
 	{"exchanges.json", "the registry: exchanges", ask[exchangesDoc]("/v1/exchanges")},
 	{"bindings.json", "the registry: bindings", bindings},

@@ -66,6 +66,7 @@ var leakyResponses = map[string]string{
 		"connectors":[{"uid":7,"message":"CANARY","basis":"CANARY"}],
 		"groups":[{"id":1,"queue":"q","trouble":"open \"CANARY\"","producers":{"CANARY":1}}]}`,
 	"/v1/nodes": `{"kind":"NodeList","items":[{"kind":"Node","metadata":{"name":"mark-nodes"},"secret":"CANARY"}]}`,
+	"/v1/pools": `{"items":[{"metadata":{"name":"mark-pools"},"secret":"CANARY"}]}`,
 	"/v1/queues": `{"kind":"QueueList","items":[{"kind":"Queue",
 		"metadata":{"name":"mark-queues","labels":{"x":"CANARY"}},"spec":{"replicas":3},
 		"status":{"conditions":[{"type":"Group","message":"password: CANARY"}]},"messages":["CANARY"]}]}`,
@@ -204,7 +205,7 @@ func TestNoSecretComesOut(t *testing.T) {
 		"connectors.json": "mark-connectors", "quorum.json": "mark-quorum", "metrics.txt": "weida_mark{code=\"x\"} 1",
 		"goroutines.txt": "mark.goroutines", "node.yaml": "mark-node", "files.txt": "groups/(left out)",
 		"doctor.txt": "write cache", "doctor.json": `"p50_us"`, "kernel.txt": "MemTotal", "CONTENTS.txt": "private keys",
-		"exchanges.json": "mark-exchanges", "bindings.json": "mark-first-page",
+		"exchanges.json": "mark-exchanges", "bindings.json": "mark-first-page", "pools.json": "mark-pools",
 	} {
 		if !strings.Contains(got[name], mark) {
 			t.Errorf("%s has no %q:\n%s", name, mark, got[name])

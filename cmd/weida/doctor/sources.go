@@ -20,6 +20,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/endpoint"
 	"weida/broker/wire"
+	"weida/internal/lists"
 	"weida/internal/text/input/document"
 )
 
@@ -30,6 +31,7 @@ type (
 	statusDoc     struct{ status.Status }
 	factsDoc      struct{ status.Facts }
 	nodesDoc      struct{ admin.List[status.Member] }
+	poolsDoc      struct{ admin.List[status.Pool] }
 	queuesDoc     struct{ admin.List[status.Queue] }
 	exchangesDoc  struct{ admin.List[status.Exchange] }
 	connectorsDoc struct{ admin.List[status.Connector] }
@@ -103,7 +105,8 @@ func (d *statusDoc) redact() { d.Alive, d.Ready = redactProblems(d.Alive), redac
 func redactProblems(list []status.Problem) []status.Problem {
 	list = slices.Clone(list)
 	for i := range list {
-		if !strings.HasPrefix(list[i].Object, "queue ") && list[i].Object != "node" {
+		kind, _, _ := strings.Cut(list[i].Object, " ")
+		if kind != "queue" && kind != "pool" && list[i].Object != "node" {
 			list[i].What = redacted
 		}
 	}
@@ -184,8 +187,12 @@ func quorum(ctx context.Context, b *Bundle) ([]byte, error) {
 	}
 	groups := []string{status.ControlName}
 	for i := range list.Items {
-		if q := &list.Items[i]; q.Spec.Replicas > 1 && len(groups) < quorumMax {
+		switch q := &list.Items[i]; {
+		case q.Spec.Replicas <= 1 || len(groups) == quorumMax:
+		case q.HasGroup():
 			groups = append(groups, status.QueueGroup(q.Metadata.Name))
+		default:
+			groups = lists.AppendNew(groups, status.PoolGroup(q.Spec.Pool))
 		}
 	}
 	body, err := json.Marshal(status.QuorumRequest{Groups: groups})

@@ -1,0 +1,3 @@
+kind: Pool
+metadata: {name: example}
+spec: {durability: written}
