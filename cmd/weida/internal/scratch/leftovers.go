@@ -22,8 +22,17 @@ const absenceMax = 3 * time.Second
 
 // otherRuns returns the prefixes of the tool's runs that have ended, and counts those that may still go on.
 func (r *Run) otherRuns(ctx context.Context) (ended []string, running int, _ error) {
-	list, _, err := r.Admin.QueuesWithPrefix(ctx, toolPrefix(r.tool))
+	pools, err := r.pools(ctx, toolPrefix(r.tool))
+	if err != nil {
+		return nil, 0, err
+	}
 	goesOn := make(map[string]bool)
+	for _, p := range pools { // a run may have left only those
+		if prefix := RunPrefix.FindString(p.Metadata.Name); prefix != "" {
+			goesOn[prefix] = false
+		}
+	}
+	list, _, err := r.Admin.QueuesWithPrefix(ctx, toolPrefix(r.tool))
 	for _, q := range list {
 		if prefix := RunPrefix.FindString(q.Metadata.Name); prefix != "" {
 			held := q.Metadata.Name == prefix+markerPart && (q.Live == nil || q.Live.Consumers > 0)
@@ -77,7 +86,7 @@ func (r *Run) Clean(ctx context.Context) error {
 	return r.removeEnded(ctx, ended)
 }
 
-// removeEnded removes the queues of those runs that still count as ended after absenceMax.
+// removeEnded removes the queues and pools of those runs that still count as ended after absenceMax.
 func (r *Run) removeEnded(ctx context.Context, ended []string) error {
 	wait.Sleep(ctx, absenceMax)
 	still, _, err := r.otherRuns(ctx)

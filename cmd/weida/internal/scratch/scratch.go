@@ -1,4 +1,4 @@
-// Package scratch manages the queues that `weida bench` and `weida verify` make for one run.
+// Package scratch manages the queues and pools that `weida bench` and `weida verify` make for one run.
 //
 // Their names are weida-TOOL-ID-PART. The part "run" is an empty queue on which the run keeps a consumer. Other runs
 // tell by it whether this one still goes on.
@@ -228,26 +228,45 @@ func (r *Run) List(ctx context.Context) ([]status.Queue, uint64, error) {
 	return r.Admin.QueuesWithPrefix(ctx, r.Prefix)
 }
 
+func errStalled(object, problem string) error {
+	return exit.Errorf(exit.Unhealthy, "%s %s after %v; `%s status` says what is wrong with the cluster", object, problem,
+		stallMax, wording.Self())
+}
+
 // await waits until no queue with a prefix is late. It gives up when their number has not fallen for stallMax.
 func (r *Run) await(ctx context.Context, prefix, problem string, isLate func(status.Queue) bool) error {
 	least, progressAt := math.MaxInt, time.Now()
 	return adminclient.Poll(ctx, func() (bool, error) {
 		list, _, err := r.Admin.QueuesWithPrefix(ctx, prefix)
-		if late := lists.Filter(list, isLate); len(late) > 0 {
-			err = exit.Errorf(exit.Unhealthy, "queue %s %s after %v; `%s status` says what is wrong with the cluster",
-				late[0].Metadata.Name, problem, stallMax, wording.Self())
+		late := lists.Filter(list, isLate)
+		if len(late) > 0 {
+			err = errStalled("queue "+late[0].Metadata.Name, problem)
 			if len(late) < least {
 				least, progressAt = len(late), time.Now()
 			}
 		}
-		if err != nil && time.Since(progressAt) < stallMax {
-			return false, nil
+		if err == nil || time.Since(progressAt) >= stallMax {
+			return true, err
 		}
-		return true, err
+		if len(late) > 0 {
+			r.awaitOne(ctx, late[len(late)-1].Metadata.Name, isLate)
+		}
+		return false, nil
 	})
 }
 
-// Remove deletes the run's queues, also after ctx has ended. It reports a failure on standard error.
+// awaitOne waits for a while until a queue is gone, or is not late. Listing many queues again and again would take the
+// nodes' time from creating or deleting them.
+func (r *Run) awaitOne(ctx context.Context, name string, isLate func(status.Queue) bool) {
+	ctx, cancel := context.WithTimeout(ctx, stallMax/3)
+	defer cancel()
+	_ = adminclient.Poll(ctx, func() (bool, error) { // the next list shows any problem
+		q, err := r.Admin.Queue(ctx, name)
+		return err == nil && !isLate(*q), err
+	})
+}
+
+// Remove deletes the run's queues and pools, also after ctx has ended. It reports a failure on standard error.
 func (r *Run) Remove(ctx context.Context) {
 	r.release()
 	if err := r.Delete(context.WithoutCancel(ctx), r.Prefix); err != nil {
@@ -256,7 +275,7 @@ func (r *Run) Remove(ctx context.Context) {
 	}
 }
 
-// Delete deletes the queues whose names begin with a prefix, and waits until they are gone.
+// Delete deletes the queues and then the pools whose names begin with a prefix, and waits until they are gone.
 func (r *Run) Delete(ctx context.Context, prefix string) error {
 	list, _, err := r.Admin.QueuesWithPrefix(ctx, prefix)
 	if err != nil {
@@ -274,5 +293,8 @@ func (r *Run) Delete(ctx context.Context, prefix string) error {
 	if err != nil {
 		return err
 	}
-	return r.await(ctx, prefix, "is not gone", func(status.Queue) bool { return true })
+	if err := r.await(ctx, prefix, "is not gone", func(status.Queue) bool { return true }); err != nil {
+		return err
+	}
+	return r.deletePools(ctx, prefix)
 }
