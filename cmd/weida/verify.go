@@ -21,7 +21,8 @@ func newVerify() *cobra.Command {
 			"cut links or pull plugs. After --duration or Ctrl-C, it waits until every node is back, and compares the\n" +
 			"queues with its record of each answer.\n\n" +
 			"The verdict is passed (status 0), failed (10) or inconclusive (4). A failed check keeps the queues.\n" +
-			"The key needs the permissions publish, consume and admin on weida-verify-*.",
+			"The key needs the permissions publish, consume and admin on weida-verify-*.\n" +
+			"With the role admin, the run also has queues in pools.",
 		Example: "  weida verify --record run1.jsonl\n" +
 			"  weida verify --record run1.jsonl --check   # after this machine has lost power too\n" +
 			"  weida verify --clean",

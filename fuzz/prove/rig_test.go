@@ -89,6 +89,7 @@ type rig struct {
 	dir         string
 	workstation host
 	nodes       []*node
+	pools       bool // verify runs with the admin's key, and so has queues in pools
 }
 
 // newRig starts a cluster. fs is the file system of the nodes' disks, or "" for a directory of this machine.

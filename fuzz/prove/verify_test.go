@@ -36,6 +36,7 @@ type report struct {
 	FlushesNotTested []string
 	Unchecked        []string
 	KeptQueues       string
+	PoolsNotTested   string
 }
 
 type level struct {
@@ -53,8 +54,15 @@ func decode[T any](t *testing.T, text string) (v T) {
 
 // verify starts a run that lasts until it is interrupted.
 func (r *rig) verify(flags string) *command {
-	c := r.begin("verify", "verify --record run.jsonl --timeout 1m "+flags)
+	key := "verify"
+	if r.pools {
+		key = "cluster/admin"
+	}
+	c := r.begin(key, "verify --record run.jsonl --timeout 1m "+flags)
 	c.await("now kill nodes")
+	if leftOut := strings.Contains(c.said(), "leaves pools out"); leftOut == r.pools {
+		r.t.Errorf("with the key %s, the run says:\n%s", key, c.said())
+	}
 	return c
 }
 
@@ -101,7 +109,9 @@ func TestVerifyRaisesNoFalseAlarm(t *testing.T) {
 		}
 		t.Run(fmt.Sprintf("%s-%d-%d", fs, nodes, seed), func(t *testing.T) {
 			t.Parallel()
-			runFaults(newRig(t, nodes, fs, seed), rand.New(rand.NewPCG(seed, 1)))
+			r := newRig(t, nodes, fs, seed)
+			r.pools = seed%3 != 0
+			runFaults(r, rand.New(rand.NewPCG(seed, 1)))
 		})
 	}
 }
@@ -148,6 +158,9 @@ func runFaults(r *rig, rng *rand.Rand) {
 	if left := r.queues(); got.Verdict != "passed" || len(left) > 0 {
 		r.t.Errorf("the verdict is %s, and the queues %v are left", got.Verdict, left)
 	}
+	if pools := r.admin("get pools"); strings.Contains(pools, "weida-verify") || (got.PoolsNotTested == "") != r.pools {
+		r.t.Errorf("the report says %q about pools, and these are left:\n%s", got.PoolsNotTested, pools)
+	}
 }
 
 func TestVerifyFindsADiskThatIgnoresFlushes(t *testing.T) {
@@ -164,6 +177,7 @@ func TestVerifyFindsADiskThatIgnoresFlushes(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			r := newRig(t, c.nodes, c.fs, 1)
+			r.pools = !c.early
 			liar := r.nodes[c.nodes-1]
 			if c.early {
 				liar.disk.Lie()
@@ -194,19 +208,25 @@ func TestVerifyFindsWhatIsPlanted(t *testing.T) {
 	tier.System(t, tier.Root)
 	t.Parallel()
 	for name, plant := range map[string]struct {
-		remove, publish, change bool
-		want                    level
+		remove, publish, change, pooled bool
+		want                            level
 	}{
-		"loss":       {remove: true, want: level{Lost: 1}},
-		"double":     {publish: true, want: level{Repeated: 1}},
-		"wrong-body": {remove: true, publish: true, change: true, want: level{Damaged: 1}},
+		"loss":        {remove: true, want: level{Lost: 1}},
+		"pooled-loss": {remove: true, pooled: true, want: level{Lost: 1}},
+		"double":      {publish: true, want: level{Repeated: 1}},
+		"wrong-body":  {remove: true, publish: true, change: true, want: level{Damaged: 1}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			r := newRig(t, 1, "", 1)
+			r.pools = plant.pooled
 			run := r.verify("-o json")
 			r.awaitMessages(r.nodes[0], 20)
-			queue := lists.First(r.queues(), func(name string) bool { return strings.HasSuffix(name, "flushed-kept") })
+			suffix := "flushed-kept"
+			if plant.pooled {
+				suffix += "-pooled"
+			}
+			queue := lists.First(r.queues(), func(name string) bool { return strings.HasSuffix(name, suffix) })
 			body := decode[struct{ Body []byte }](t, r.admin("peek --count 1 -o json "+queue)).Body
 			if plant.change {
 				body[len(body)-1]++
@@ -228,7 +248,21 @@ func TestVerifyFindsWhatIsPlanted(t *testing.T) {
 				t.Errorf("found %+v, want %+v, no node and the queue", found, plant.want)
 			}
 			contains(t, r.begin("verify", "verify --check --record run.jsonl").end(failed), "are kept", "verdict: failed")
+			if plant.pooled {
+				r.checkCleaningOfPools()
+			}
 		})
+	}
+}
+
+// checkCleaningOfPools removes the queues of a failed run with a key that may delete no pool, and then the pools.
+func (r *rig) checkCleaningOfPools() {
+	for _, key := range []string{"verify", "cluster/admin"} {
+		contains(r.t, r.admin("get pools"), "-flushed-pool", "-written-pool")
+		r.begin(key, "verify --clean").end(0)
+	}
+	if left := r.admin("get pools") + r.admin("get queues"); strings.Contains(left, "weida-verify") {
+		r.t.Errorf("--clean has left:\n%s", left)
 	}
 }
 

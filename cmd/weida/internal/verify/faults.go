@@ -48,7 +48,7 @@ type faultFinder struct {
 	faults    []Fault
 	recovered []int             // the numbers of the polls in which every replica served
 	forgetful map[string]string // by node: what it has lost first
-	diverged  []string          // queues
+	diverged  []string          // queues and pools
 }
 
 // nodeState is what the polls so far say about a node.
@@ -80,16 +80,16 @@ func (f *faultFinder) add(p *poll) {
 				f.addReplica(i, x)
 			}
 			if lacksFlushed(x) {
-				f.forgot(x.Node, "it reports its replica of %s as %s", f.plan.Queues[i].Name, x.Trouble)
+				f.forgot(x.Node, "it reports its replica of %s as %s", f.plan.Queues[i].group(), x.Trouble)
 			}
 			if q := f.plan.Queues[i]; x.Damaged > 0 && q.Durability == control.Flushed {
-				f.forgot(x.Node, "it has found damage in its replica of %s", q.Name)
+				f.forgot(x.Node, "it has found damage in its replica of %s", q.group())
 			}
 			if x.Trouble == status.ReasonPutBack {
 				f.forgot(x.Node, "it has left the cluster, because its data directory has gone back in time")
 			}
 			if x.Trouble == status.ReasonDiverged {
-				f.diverged = lists.AppendNew(f.diverged, f.plan.Queues[i].Name)
+				f.diverged = lists.AppendNew(f.diverged, f.plan.Queues[i].group())
 			}
 		}
 	}
@@ -120,7 +120,8 @@ func (f *faultFinder) addReplica(i int, x status.NodeReplica) {
 		return
 	}
 	if was := n.flushed[i]; was.Start != x.Start && was.Replica == x.Replica && x.Opened < was.Flushed {
-		f.forgot(x.Node, "its log of %s ends at entry %d, and had been flushed up to entry %d", q.Name, x.Opened, was.Flushed)
+		f.forgot(x.Node, "its log of %s ends at entry %d, and had been flushed up to entry %d", q.group(), x.Opened,
+			was.Flushed)
 	}
 	n.flushed[i] = x
 }

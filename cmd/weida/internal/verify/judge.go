@@ -113,7 +113,7 @@ func (j *judgement) add(client string, e checker.Event) {
 func (j *judgement) report(obstacles []string) *Report {
 	r := &Report{
 		Faults: append([]Fault{}, j.faults.faults...), Levels: []Level{}, Forgetful: []Forgetful{}, Failures: []string{},
-		Unchecked: []string{}, NotCut: []string{},
+		Unchecked: []string{}, NotCut: []string{}, NoPools: j.plan.NoPools,
 	}
 	for _, name := range slices.Sorted(maps.Keys(j.faults.nodes)) {
 		if !slices.ContainsFunc(r.Faults, func(f Fault) bool { return f.Node == name && j.answers.testsFlushes(f) }) {

@@ -15,7 +15,8 @@ import (
 	"weida/workload/verdict"
 )
 
-// script writes the record of a run on two nodes. Each has a flushed queue, and the first has a message of each level.
+// script writes the record of a run on two nodes. Each has a flushed queue. The first has a message of each level, and
+// the second is in a pool.
 type script struct {
 	*run
 	replicas [2]status.NodeReplica
@@ -34,7 +35,7 @@ func newScript(t *testing.T) *script {
 	for i := range s.replicas {
 		name := fmt.Sprint("n", i+1)
 		q := checker.Queue{Name: "q-" + name, UID: uint64(i + 10)}
-		s.plan.Queues = append(s.plan.Queues, queue{q, 0, 1, control.Flushed, name, false, levels})
+		s.plan.Queues = append(s.plan.Queues, queue{q, 0, 1, control.Flushed, name, false, levels, []string{"", "p"}[i]})
 		s.replicas[i] = status.NodeReplica{Node: name, Answers: true, Serves: true, Flushed: 5, Opened: 1}
 		s.replicas[i].Start = status.Start{ID: "first", Incarnation: 1, Cache: "first"}
 	}
@@ -99,7 +100,7 @@ func TestJudge(t *testing.T) {
 		"a log is shorter": {func(s *script) {
 			s.start(1, true, "new")
 			s.replicas[1].Opened = 4
-		}, 2, verdict.Failed, "node n2 has returned without data that it had flushed: its log of q-n2 ends at entry 4"},
+		}, 2, verdict.Failed, "n2 has returned without data that it had flushed: its log of the pool p ends at entry 4"},
 		"a start is forgotten": {func(s *script) {
 			s.start(1, false, "new")
 			s.replicas[1].Start.Incarnation = 1

@@ -2,6 +2,7 @@ package verify
 
 import (
 	"context"
+	"errors"
 	"strings"
 
 	"weida/broker/api/status"
@@ -24,6 +25,7 @@ type plan struct {
 	// Version is that of the registry when all queues served.
 	Version uint64  `json:"version"`
 	Queues  []queue `json:"queues"`
+	NoPools string  `json:"noPools,omitempty"` // why no queue is in a pool
 }
 
 // queue is one queue of a plan.
@@ -37,6 +39,15 @@ type queue struct {
 	// message before a fault can lose it.
 	Consumed bool               `json:"consumed"`
 	Levels   []checker.Evidence `json:"levels"` // its messages ask for them in turn
+	Pool     string             `json:"pool,omitempty"`
+}
+
+// group names what has the replicas and the log of the queue.
+func (q queue) group() string {
+	if q.Pool != "" {
+		return "the pool " + q.Pool
+	}
+	return q.Name
 }
 
 // is reports whether a queue of the cluster is this one, and is not being deleted. A restore makes another one
@@ -77,16 +88,47 @@ func queuesFor(c *scratch.Run) (list []queue) {
 	return list
 }
 
-// create creates the queues, and fills in the plan.
+// addPools creates a written and a flushed pool, unless the key or the cluster allows none. Each gets queues like those
+// with a replica on every node.
+func (p *plan) addPools(ctx context.Context, c *scratch.Run) error {
+	var pooled []queue
+	for _, q := range p.Queues[len(c.Members):] {
+		q.Name += "-pooled"
+		q.Pool = c.Prefix + string(q.Durability) + "-pool"
+		pooled = append(pooled, q)
+		if q.Consumed { // the queue before it has created the pool
+			continue
+		}
+		spec := control.PoolSpec{Replicas: q.Replicas, Durability: q.Durability}
+		spec.Placement.Nodes = strings.Fields(q.Node)
+		err := c.CreatePool(ctx, q.Pool, spec)
+		if refusal, ok := errors.AsType[*scratch.NoPoolsError](err); ok {
+			p.NoPools = refusal.Why
+			c.Progress.Say("the run leaves pools out: %s", p.NoPools)
+			return nil
+		} else if err != nil {
+			return err
+		}
+	}
+	p.Queues = append(p.Queues, pooled...)
+	return nil
+}
+
+// create creates the pools and the queues, and fills in the plan.
 func (p *plan) create(ctx context.Context, c *scratch.Run) error {
 	*p = plan{Format: recordFormat, Prefix: c.Prefix, Nodes: make(map[string]string), Queues: queuesFor(c)}
 	for _, m := range c.Members {
 		p.Nodes[m.Fingerprint] = m.Name
 	}
+	if err := p.addPools(ctx, c); err != nil {
+		return err
+	}
 	specs := make(map[string]control.QueueSpec)
 	for _, q := range p.Queues {
-		spec := control.QueueSpec{Replicas: q.Replicas, Durability: q.Durability}
-		spec.Placement.Nodes = strings.Fields(q.Node)
+		spec := control.QueueSpec{Replicas: q.Replicas, Durability: q.Durability, Pool: q.Pool}
+		if q.Pool == "" {
+			spec.Placement.Nodes = strings.Fields(q.Node)
+		}
 		specs[q.Name] = spec
 	}
 	if err := c.Create(ctx, specs); err != nil {

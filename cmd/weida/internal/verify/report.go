@@ -25,6 +25,8 @@ type Report struct {
 	Unchecked   []string        `json:"unchecked"` // why the run is incomplete
 	// NotCut names the nodes that never lost power while they confirmed flushes.
 	NotCut []string `json:"flushesNotTested"`
+	// NoPools says why the run had no queue in a pool.
+	NoPools string `json:"poolsNotTested,omitempty"`
 	// Kept is the prefix of the run's queues, if they still exist.
 	Kept string `json:"keptQueues,omitempty"`
 
@@ -122,6 +124,9 @@ func (r *Report) Text() string {
 		b.WriteString("No node lost power, so flushes were not tested.\n")
 	case len(r.NotCut) > 0:
 		fmt.Fprintf(&b, "Flushes were not tested on %s, which lost no power under load.\n", wording.Join(r.NotCut, "and"))
+	}
+	if r.NoPools != "" {
+		fmt.Fprintf(&b, "Pools were not tested: %s.\n", r.NoPools)
 	}
 	if r.Kept != "" {
 		fmt.Fprintf(&b, "The queues %s* are kept; %s.\n", r.Kept, r.advice)
