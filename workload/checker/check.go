@@ -379,7 +379,11 @@ func (c *Checker) lookup(e *Lookup) {
 // dumpEnd ends a dump and checks the messages of its committed entries like any other sighting.
 func (c *Checker) dumpEnd(e *DumpEnd) {
 	q := c.queues[e.Group]
-	for _, s := range c.replicas.end(e, func(since Time) bool { return q != nil && q.mayRewind(since) }) {
+	mayRewind := func(since Time) bool {
+		rewinds := func(uid uint64) bool { return c.queues[uid] != nil && c.queues[uid].mayRewind(since) }
+		return rewinds(e.Group) || slices.ContainsFunc(e.Members, rewinds)
+	}
+	for _, s := range c.replicas.end(e, mayRewind) {
 		if q != nil {
 			q.show(&s, "on the disk of "+e.Node+" holds")
 		}

@@ -1,11 +1,14 @@
 package checker
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 
 	machine "weida/broker/queue"
 	"weida/fsync"
@@ -29,7 +32,9 @@ type DiskOptions struct {
 }
 
 // DumpDisk passes the contents of a stopped node's data directory to note: a Dump, the entries and a DumpEnd for each
-// queue. It runs normal recovery on a copy and does not modify dir. After an error, the dumps so far are complete.
+// queue and each pool. A queue in a pool has only the entries that name it.
+//
+// It runs normal recovery on a copy and does not modify dir. After an error, the dumps so far are complete.
 func DumpDisk(dir string, o DiskOptions, note func(Event)) (err error) {
 	defer func() {
 		if err != nil {
@@ -73,13 +78,37 @@ func DumpDisk(dir string, o DiskOptions, note func(Event)) (err error) {
 
 // diskGroup is one group that is being dumped.
 type diskGroup struct {
-	log        *wal.Log
-	g          segment.GroupID
-	o          DiskOptions
+	log  *wal.Log
+	g    segment.GroupID
+	o    DiskOptions
+	own  *diskQueue   // has every entry
+	term segment.Term // of the last entry that was applied
+
+	// Of a pool.
+	members map[uint64]*diskQueue // by uid
+	leftAt  uint64                // the highest registry version of a leave
+}
+
+// diskQueue is the dump of one queue.
+type diskQueue struct {
+	start      *Dump
+	entries    []*Entry
 	state      *machine.State
-	lines      []Event
 	compressed BodyForms
-	term       segment.Term // of the last entry that state has applied
+}
+
+func (d *diskGroup) newQueue(uid uint64) *diskQueue {
+	start := &Dump{Node: d.o.Node, Group: uid, At: d.o.At, Taken: d.o.Taken, Idle: d.o.Idle}
+	return &diskQueue{start: start, state: new(machine.State)}
+}
+
+// all returns the group's own queue, and then its members.
+func (d *diskGroup) all() []*diskQueue {
+	list := []*diskQueue{d.own}
+	for _, uid := range slices.Sorted(maps.Keys(d.members)) {
+		list = append(list, d.members[uid])
+	}
+	return list
 }
 
 func dumpGroup(s *wal.Store, g segment.GroupID, o DiskOptions, note func(Event)) error {
@@ -87,25 +116,31 @@ func dumpGroup(s *wal.Store, g segment.GroupID, o DiskOptions, note func(Event))
 	if err != nil {
 		return fmt.Errorf("group %d: %w", uint64(g), err)
 	}
-	d := &diskGroup{log: log, g: g, o: o, state: new(machine.State), term: log.Recovered().Snapshot.Term}
+	r := log.Recovered()
+	d := &diskGroup{log: log, g: g, o: o, term: r.Snapshot.Term, members: make(map[uint64]*diskQueue)}
+	d.own = d.newQueue(uint64(g))
 	if err := errors.Join(d.base(), d.entries()); err != nil {
 		return fmt.Errorf("group %d: %w", uint64(g), err)
 	}
-	r := log.Recovered()
-	d.lines = append(d.lines, &DumpEnd{
-		Node: o.Node, Group: uint64(g), Last: uint64(r.Last.Index), LastTerm: uint64(r.Last.Term), Commit: uint64(r.Commit),
-		Next: d.state.Next(), State: DigestOf(d.state.Snapshot()), Compressed: d.compressed,
-	})
-	for _, e := range d.lines {
-		note(e)
+	for _, q := range d.all() {
+		note(q.start)
+		for _, e := range q.entries {
+			note(e)
+		}
+		end := &DumpEnd{
+			Node: o.Node, Group: q.start.Group, Last: uint64(r.Last.Index), LastTerm: uint64(r.Last.Term),
+			Commit: uint64(r.Commit), Next: q.state.Next(), State: DigestOf(q.state.Snapshot()), Compressed: q.compressed,
+		}
+		if q == d.own {
+			end.Members = slices.Sorted(maps.Keys(d.members))
+		}
+		note(end)
 	}
 	return nil
 }
 
 // base reads the snapshot that precedes the log.
 func (d *diskGroup) base() error {
-	e := &Dump{Node: d.o.Node, Group: uint64(d.g), At: d.o.At, Taken: d.o.Taken, Idle: d.o.Idle}
-	d.lines = append(d.lines, e)
 	r, err := d.log.OpenSnapshot()
 	if errors.Is(err, wal.ErrAbsent) {
 		return nil
@@ -113,21 +148,38 @@ func (d *diskGroup) base() error {
 	if err != nil {
 		return err
 	}
-	var in restoring
+	d.own.start.Base = uint64(d.log.Recovered().Snapshot.Index)
+	var in bytes.Buffer
 	known, err := raftstore.ReadMachine(r, &in)
-	err = errors.Join(err, r.Close())
-	if err == nil && known {
-		d.state, err = in.Finish()
+	if err = errors.Join(err, r.Close()); err != nil || !known {
+		return err
 	}
+	if state, isPool := bytes.CutPrefix(in.Bytes(), []byte{poolSnapshot}); isPool {
+		return d.restorePool(state)
+	}
+	return d.restore(d.own, in.Bytes())
+}
+
+// restore gives a queue its state from the snapshot.
+func (d *diskGroup) restore(q *diskQueue, state []byte) error {
+	var in machine.Restorer
+	err := in.Write(state)
 	if err != nil {
 		return err
 	}
-	e.Base, e.Next = uint64(d.log.Recovered().Snapshot.Index), d.state.Next()
-	for _, m := range d.state.View().Peek(0, int(d.state.Next())) {
+	restored, err := in.Finish()
+	if err != nil {
+		return err
+	}
+	q.state = restored
+	e := q.start
+	e.Base = d.own.start.Base
+	e.Next = q.state.Next()
+	for _, m := range q.state.View().Peek(0, int(q.state.Next())) {
 		if m.Codec != 0 {
 			// A body that a later entry has settled may be gone.
 			if stored, err := d.log.BodyInfo(segment.BodyRef{Term: segment.Term(m.Ref.Term), Seq: m.Ref.Seq}); err == nil {
-				d.compressed.addBody(m.Codec, stored)
+				q.compressed.addBody(m.Codec, stored)
 			}
 		}
 		if n := len(e.Held); n > 0 && e.Held[n-1].Offset+e.Held[n-1].Count == m.Offset {
@@ -138,11 +190,6 @@ func (d *diskGroup) base() error {
 	}
 	return nil
 }
-
-type restoring struct{ machine.Restorer }
-
-// Write implements io.Writer.
-func (r *restoring) Write(b []byte) (int, error) { return len(b), r.Restorer.Write(b) }
 
 // entries reads the log after the snapshot.
 func (d *diskGroup) entries() error {
@@ -167,10 +214,12 @@ func (d *diskGroup) entry(e *segment.Entry) error {
 		Node: d.o.Node, Group: uint64(d.g), Index: uint64(e.Index), Term: uint64(e.Term),
 		Sum: DigestOf(append([]byte{byte(e.Type)}, e.Data...)),
 	}
-	d.lines = append(d.lines, line)
+	d.own.entries = append(d.own.entries, line)
 	// A larger jump is that of an operator's recovery, which records no event.
 	if e.Term >= d.term+raftstore.LossTerms/2 && e.Term < d.term+10*raftstore.LossTerms {
-		d.state.RecordLoss(uint64(e.Term))
+		for _, q := range d.all() {
+			q.state.RecordLoss(uint64(e.Term))
+		}
 	}
 	if d.term = e.Term; e.Type != segment.EntryNormal {
 		return nil
@@ -179,8 +228,20 @@ func (d *diskGroup) entry(e *segment.Entry) error {
 	if err != nil {
 		return err
 	}
+	if len(items) > 0 && isPoolCommand(items[0].Command) {
+		return d.applyPool(items)
+	}
+	return d.apply(d.own, items)
+}
+
+// apply applies a queue's items of the latest entry.
+func (d *diskGroup) apply(q *diskQueue, items []raftstore.Item) error {
+	e := d.own.entries[len(d.own.entries)-1]
+	if len(q.entries) == 0 || q.entries[len(q.entries)-1].Index != e.Index {
+		q.entries = append(q.entries, &Entry{Node: e.Node, Group: q.start.Group, Index: e.Index, Term: e.Term, Sum: e.Sum})
+	}
 	for i := range items {
-		if err := d.item(line, &items[i]); err != nil {
+		if err := d.item(q, &items[i]); err != nil {
 			return err
 		}
 	}
@@ -188,7 +249,7 @@ func (d *diskGroup) entry(e *segment.Entry) error {
 }
 
 // item applies one command, and records the message that it adds.
-func (d *diskGroup) item(line *Entry, it *raftstore.Item) error {
+func (d *diskGroup) item(q *diskQueue, it *raftstore.Item) error {
 	c, err := machine.Decode(it.Command)
 	if err != nil {
 		return err
@@ -202,18 +263,18 @@ func (d *diskGroup) item(line *Entry, it *raftstore.Item) error {
 			c.Large = &machine.Large{Length: it.Body.Length, Digest: it.Body.Digest}
 		}
 	}
-	offset := d.state.Next()
-	d.state.Apply(c, nil)
-	if d.state.Next() == offset {
+	line, offset := q.entries[len(q.entries)-1], q.state.Next()
+	q.state.Apply(c, nil)
+	if q.state.Next() == offset {
 		return nil
 	}
 	s := Stored{offset, c.Body.Term, Message{Length: c.Length, Digest: Digest(c.Digest)}}
 	if c.Kind == machine.PublishFrom || c.Kind == machine.PublishClaimed {
 		s.Seq = c.Seq
-		s.Producer = d.state.ProducerIn(c.Slot)
+		s.Producer = q.state.ProducerIn(c.Slot)
 	}
 	line.Adds = append(line.Adds, s)
-	d.compressed.addBody(c.Codec, it.Body)
+	q.compressed.addBody(c.Codec, it.Body)
 	if !d.intact(it.Body) {
 		line.Missing = append(line.Missing, offset)
 	}

@@ -322,7 +322,7 @@ func (c *Counters) removed() uint64 {
 // follows, in order, and then a DumpEnd.
 type Dump struct {
 	Node  string `json:"node"`
-	Group uint64 `json:"group"` // the uid of its queue
+	Group uint64 `json:"group"` // the uid of its queue or its pool
 	At    DumpAt `json:"at"`
 	// Taken is when the node stopped: messages confirmed before then must be on disk. Zero means the time of the line.
 	Taken Time   `json:"taken,omitempty"`
@@ -362,6 +362,8 @@ type DumpEnd struct {
 	State    Digest `json:"state,omitzero"` // of the queue's state after applying all entries; zero if unknown
 	// Compressed has the forms of the compressed bodies in the snapshot and the entries.
 	Compressed BodyForms `json:"compressed,omitempty"`
+	// Members has the uids of a pool's queues. Each of them has a dump of its own.
+	Members []uint64 `json:"members,omitempty"`
 }
 
 // Healed records that all faults have ended and every node is running. Rule Liveness applies from here on.
