@@ -412,8 +412,14 @@ func (k *checker) truncated(r *replica, end raftstore.Index) {
 	if !l.mayLose[r.n] {
 		k.fail("Q2 %v had applied entry %d, and after a kill its log ends at %d", r, l.highest, end)
 	}
-	k.ownerLost(l, end)
-	l.rewind(k, r.id, end)
+	queues := []raftstore.GroupID{r.id}
+	if r.pool != nil {
+		queues = sortedKeys(k.ledgers)
+	}
+	for _, g := range queues {
+		k.ownerLost(k.ledger(g), end)
+		k.ledger(g).rewind(k, g, end)
+	}
 }
 
 // isLatest reports whether a replica has applied the whole history.

@@ -272,6 +272,9 @@ func (c *cluster) unconverged() string {
 		}
 		for _, row := range q.Status.Placement {
 			r := c.node(raftstore.NodeID(row.Number)).replicas[g.id]
+			if r != nil && r.isMember() {
+				continue // its pool has caught up
+			}
 			if r == nil || !r.queue.Ready() || r.marks.Applied != leader.marks.Written {
 				return fmt.Sprintf("n%d has not caught up with %v at %+v", row.Number, leader, leader.marks)
 			}

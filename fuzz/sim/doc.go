@@ -39,7 +39,7 @@
 //	handover     an auto-delete queue that has lost its consumer and still gets hashed messages
 //	redo         nodes with a redo file
 //	closing      replicas that close while their queues are unused
-//	pools        queues that share one group, and close, leave and are made again
+//	pools        queues that share one flushed or written group, and close, leave and are made again
 //
 // # Checks
 //

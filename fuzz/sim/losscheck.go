@@ -54,6 +54,12 @@ func newLossLedger() lossLedger {
 	}
 }
 
+// noteWritten takes Batch.Written of one batch in an entry.
+func (l *lossLedger) noteWritten(entry wal.Mark, written bool) {
+	all, shared := l.written[entry]
+	l.written[entry] = written && (all || !shared)
+}
+
 // isWritten reports whether an applied entry was allowed to be acknowledged before its flush. The kind is unknown if
 // the proposer died before it learned of the entry.
 func (l *ledger) isWritten(i raftstore.Index) bool {
@@ -74,7 +80,9 @@ func (l *lossLedger) abandoned(m wal.Mark) bool {
 // outdated reports whether a replica has applied entries that a data-loss event has replaced. Its clients are not
 // checked, because they hear of a history that the event has declared lost. A rollback run has no single history, and
 // its own checks.
-func (k *checker) outdated(r *replica) bool { return k.o.rollbacks || k.ledger(r.id).abandoned(r.last) }
+func (k *checker) outdated(r *replica) bool {
+	return k.o.rollbacks || k.ledger(r.first.id).abandoned(r.first.last)
+}
 
 // votersAmong returns the nodes of the members that vote.
 func votersAmong(members []raftstore.Member) (set []raftstore.NodeID) {
@@ -131,7 +139,7 @@ func (k *checker) wouldHarmMajority(g raftstore.GroupID, also raftstore.NodeID) 
 // mayCut reports whether the run allows a power cut of a node now.
 func (k *checker) mayCut(n *node) bool {
 	return k.o.cuts == anyCuts || k.o.cuts == minorityCuts &&
-		!slices.ContainsFunc(k.groups, func(g *group) bool { return k.wouldHarmMajority(g.id, n.id) })
+		!slices.ContainsFunc(k.groups, func(g *group) bool { return k.wouldHarmMajority(k.groupOf(g).id, n.id) })
 }
 
 // updateMajority notes whether a majority of a queue's voters is harmed. cut says that a node has just been harmed.
@@ -224,26 +232,31 @@ func (r *replica) Lost(after wal.Mark, term raftstore.Term) {
 
 // lost checks a data-loss event that a replica has recorded, and removes from the history what the event replaces.
 func (k *checker) lost(r *replica, after wal.Mark, term raftstore.Term) {
-	l := k.ledger(r.id)
+	l, ofGroup := k.ledger(r.id), k.ledger(r.first.id)
 	count, latest := r.queue.Losses()
 	e := lossEvent{after, latest[len(latest)-1]}
 	if k.o.bug == "lateLoss" {
 		e.FromOffset++
 	}
-	if slices.Contains(l.events, e) || l.abandoned(wal.Mark{Term: term, Index: after.Index + 1}) {
+	if slices.Contains(l.events, e) || ofGroup.abandoned(wal.Mark{Term: term, Index: after.Index + 1}) {
 		return
 	}
 	k.note("%v reports a loss after entry %d, from offset %d, in term %d", r, after.Index, e.FromOffset, term)
 	if l.owner == r.n && after.Index < l.highest {
 		k.truncated(r, after.Index) // an owner applies the event while it opens its log
 	}
-	k.updateMajority(r.id, false)
-	if l.events = append(l.events, e); len(l.events) > l.majorityCuts {
-		k.fail("P3 %v reports data-loss event %d, and a majority has lost power %d times", r, count, l.majorityCuts)
+	k.updateMajority(r.first.id, false)
+	l.events = append(l.events, e)
+	if len(l.events) > ofGroup.majorityCuts {
+		k.fail("P3 %v reports data-loss event %d, and a majority has lost power %d times", r, count, ofGroup.majorityCuts)
 	}
 	k.checkLoss(r, e)
 	l.rewind(k, r.id, after.Index)
 	l.commands = append(l.commands, appliedCommand{index: after.Index + 1, lossTerm: term})
+	if r.isMember() { // the entry of the event has no item of it, and changes its state
+		l.highest = after.Index + 1
+		l.entries[l.highest] = entrySum{term: term}
+	}
 	if want := l.state.RecordLoss(uint64(term)); want != e.Loss || count != uint64(len(l.events)) {
 		k.fail("P2 %v reports event %d as %+v, and the log has event %d as %+v", r, count, e.Loss, len(l.events), want)
 	}
@@ -254,7 +267,7 @@ func (k *checker) lost(r *replica, after wal.Mark, term raftstore.Term) {
 // checkLoss checks what the history has after the last entry that an event keeps.
 func (k *checker) checkLoss(r *replica, e lossEvent) {
 	l := k.ledger(r.id)
-	for i := e.after.Index + 1; i <= l.highest && l.owner == nil; i++ {
+	for i := e.after.Index + 1; i <= l.highest && l.owner == nil && !r.isMember(); i++ { // a pool has every entry
 		if !l.isWritten(i) {
 			k.fail("P1 %v has lost entry %d, which a majority had to flush", r, i)
 		} else if at := l.entries[i].at; at > l.majorityUntil {
@@ -276,6 +289,9 @@ func (k *checker) checkLoss(r *replica, e lossEvent) {
 		case s.confirmed:
 			result = eventWithLoss
 			k.stats.rule(messageLost)
+			if r.isMember() {
+				k.stats.rule(memberLost)
+			}
 		}
 	}
 	if r.queue.Owned() {
@@ -317,6 +333,9 @@ func (l *ledger) rewind(k *checker, g raftstore.GroupID, end raftstore.Index) {
 	k.note("g%d has lost the entries from %d to %d", g, end+1, l.highest)
 	for ; l.highest > end; l.highest-- {
 		delete(l.entries, l.highest)
+	}
+	for k.pool != nil && l.highest > 0 && l.entries[l.highest].term == 0 { // a queue has only some of its pool's entries
+		l.highest--
 	}
 	for _, offset := range sortedKeys(l.stored) {
 		s := l.stored[offset]

@@ -18,10 +18,13 @@ type poolReplica struct {
 	own    *replica
 	closed map[uint64]*replica        // the last engine of each member
 	live   map[raftstore.BodyRef]bool // the bodies that it has been given, and has not released
+	// written is Batch.Written by tag, until the batch is appended.
+	written map[uint64]bool
 }
 
 func newPoolReplica(own *replica) *poolReplica {
 	p := &poolReplica{own: own, closed: map[uint64]*replica{}, live: map[raftstore.BodyRef]bool{}}
+	p.written = map[uint64]bool{}
 	p.Pool = pool.New(pool.Options{
 		Own: own, Open: p.openMember, Closed: p.closeMember, Changed: func(uid uint64) { own.n.controller.wakeQueue(uid) },
 		Opened: func(*engine.Queue) {}, MayClose: func(*engine.Queue) bool { return true }, Left: func(uint64) {},
@@ -44,7 +47,7 @@ func (p *poolReplica) closeLater() {
 func (p *poolReplica) openMember(uid uint64, name string) pool.Machine {
 	n := p.own.n
 	record := control.Queue{Metadata: control.Metadata{Name: name, UID: uid}}
-	r := newReplica(n, record, control.Replica{Replica: p.own.queue.Replica()})
+	r := newReplica(n, record, control.Replica{Replica: p.own.queue.Replica(), Owner: p.own.queue.Owned()})
 	r.Machine = engine.NewMachineBeside(r.queue, p.own.Machine)
 	r.first = p.own
 	if last := p.closed[uid]; last != nil {
@@ -109,6 +112,11 @@ func (p *poolReplica) Apply(t raftstore.Term, i raftstore.Index, items []raftsto
 		}
 	}
 	p.Pool.Apply(t, i, items)
+	if l := p.own.n.check.ledger(p.own.id); l.entries[i].term == t { // the pool's record has seen only its own items
+		sum := l.entries[i]
+		sum.items = len(items)
+		l.entries[i] = sum
+	}
 	var queues int
 	for _, r := range p.own.n.replicas {
 		if r.isMember() && r.applied == i {
@@ -118,6 +126,13 @@ func (p *poolReplica) Apply(t raftstore.Term, i raftstore.Index, items []raftsto
 	if queues > 1 {
 		p.own.n.stats.rule(entryShared)
 	}
+}
+
+// Appended implements raftstore.Machine.
+func (p *poolReplica) Appended(tag uint64, t raftstore.Term, i raftstore.Index) {
+	p.own.n.check.ledger(p.own.id).noteWritten(raftstore.Mark{Term: t, Index: i}, p.written[tag])
+	delete(p.written, tag)
+	p.Pool.Appended(tag, t, i)
 }
 
 // misdirected gives the first proposal of an entry to the first member, if its body is long. Its head names the queue.
@@ -132,10 +147,16 @@ func (p *poolReplica) misdirected(items []raftstore.Item) []raftstore.Item {
 	return items
 }
 
-// poolGroup shows the checker which bodies a pool releases.
+// poolGroup shows the checker what a pool proposes, and which bodies it releases.
 type poolGroup struct {
 	raftstore.Group
 	p *poolReplica
+}
+
+// Propose implements raftstore.Group.
+func (g poolGroup) Propose(b *raftstore.Batch) error {
+	g.p.written[b.Tag] = b.Written
+	return g.Group.Propose(b)
 }
 
 // Release implements raftstore.Group.
@@ -146,7 +167,7 @@ func (g poolGroup) ReleaseRun(first raftstore.BodyRef, n uint64) {
 	k := g.p.own.n.check
 	for seq := first.Seq; seq < first.Seq+n; seq++ {
 		b, stored := k.bodies[queue.Ref{Term: uint64(first.Term), Seq: seq}]
-		if stored && !k.ledger(b.queue).deleted && !k.hasLeft(b.queue, b.offset) {
+		if stored && !k.ledger(b.queue).deleted && !k.hasLeft(b.queue, b.offset) && !k.outdated(g.p.own) {
 			k.fail("G1 %v releases the body of g%d at offset %d, which is still there", g.p.own, b.queue, b.offset)
 			return
 		}
@@ -203,6 +224,12 @@ func (c *controller) ensureMember(k control.Queue) (bool, error) {
 		q.SetSpec(k.Spec, false)
 		if !p.Serve(k.Metadata.UID) {
 			return false, nil
+		}
+		if q.Owned() {
+			c.n.stats.rule(memberOwned)
+		}
+		if err := q.Start(c.n.store.Identity().Incarnation << 32); err != nil {
+			return false, err
 		}
 	}
 	return c.adopt(c.replica(k), k)

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -22,19 +23,24 @@ const (
 	entryShared        rule = "entry with items of several queues"
 	memberLeftLoaded   rule = "queue leaves its pool with messages"
 	memberRemade       rule = "queue of a pool is made again"
+	memberOwned        rule = "queue of a pool is served by an owner"
+	memberLost         rule = "queue of a pool loses a confirmed message"
+	poolResized        rule = "pool gets another number of replicas"
 )
 
 var poolCases = []rule{
-	memberClosed, memberOpened, memberOpenedLoaded, entryShared, memberLeftLoaded, memberRemade,
-	rule(raftstore.SnapshotInstalled),
+	memberClosed, memberOpened, memberOpenedLoaded, entryShared, memberLeftLoaded, memberRemade, memberOwned, memberLost,
+	poolResized, rule(raftstore.SnapshotInstalled),
 }
 
 // poolOptions turns the options of a seed into those of a pool run.
 //
-// It is a plain run or a work run whose queues are all in one flushed pool, which an operator moves. Three more queues
-// are used only now and then, so they close in between. Another is deleted with its messages and made again.
+// It is a plain run, a work run or a written run whose queues are all in one pool, which an operator moves. Three more
+// queues are used only now and then, so they close in between. Another is deleted with its messages and made again.
 func poolOptions(o *options) {
-	if o.seed%4 < 2 {
+	if o.seed%13 < 4 {
+		writtenOptions(o)
+	} else if o.seed%4 < 2 {
 		workOptions(o)
 	}
 	o.pools = true
@@ -44,15 +50,25 @@ func poolOptions(o *options) {
 // pooled returns the spec of a queue in the run's pool, which it creates first.
 func (c *cluster) pooled(spec control.QueueSpec) control.QueueSpec {
 	if c.pool == nil {
-		nodes := c.shuffled()[:pick(c.loop, []int{3, 3, len(c.nodes)})]
-		c.pool = c.createQueue(control.PoolRecord(poolName), pinned(control.QueueSpec{}, nodes...))
+		nodes := c.shuffled()[:pick(c.loop, c.poolSizes())]
+		pool := pinned(control.QueueSpec{}, nodes...)
+		if c.o.written {
+			pool.Durability = control.Written
+		}
+		c.pool = c.createQueue(control.PoolRecord(poolName), pool)
 	}
+	pool := c.registry.queue(c.pool).Spec
 	spec.Pool = poolName
-	spec.Replicas = c.registry.queue(c.pool).Spec.Replicas
-	spec.Durability = control.Flushed
+	spec.Replicas = pool.Replicas
+	spec.Durability = pool.Durability
 	spec.Placement = control.PlacementSpec{}
 	return spec
 }
+
+func (c *cluster) poolSizes() []int { return []int{1, 3, 3, 3, len(c.nodes)} }
+
+// groupOf returns the record whose group holds a queue.
+func (c *cluster) groupOf(g *group) *group { return cmp.Or(c.pool, g) }
 
 // asPoolMutation turns the mutation of the pool's record into that of the pool.
 func asPoolMutation(m control.Mutation) control.Mutation {
@@ -63,12 +79,19 @@ func asPoolMutation(m control.Mutation) control.Mutation {
 	return to
 }
 
-// movePool takes the place of the move of a queue. It moves the pool, or its leadership, or does nothing.
+// movePool takes the place of the move of a queue. It moves the pool, or its leadership, or does nothing. A work run
+// keeps the number of replicas.
 func (c *cluster) movePool() {
 	spec, nodes := c.registry.queue(c.pool).Spec, c.shuffled()
 	switch c.rng.IntN(4) {
 	case 0:
-		c.registry.move(c.pool, nodes[:spec.Replicas]...)
+		size := pick(c.loop, c.poolSizes())
+		if c.o.work {
+			size = spec.Replicas
+		} else if size != spec.Replicas {
+			c.stats.rule(poolResized)
+		}
+		c.registry.move(c.pool, nodes[:size]...)
 	case 1:
 		c.registry.move(c.pool, slices.DeleteFunc(nodes, func(id raftstore.NodeID) bool {
 			return !slices.Contains(spec.Placement.Nodes, nodeName(id))

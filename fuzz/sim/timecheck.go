@@ -114,8 +114,7 @@ func (g watchedGroup) Propose(b *raftstore.Batch) error {
 func (r *replica) Appended(tag uint64, t raftstore.Term, i raftstore.Index) {
 	l, entry := r.n.check.ledger(r.id), wal.Mark{Term: t, Index: i}
 	l.proposed[entry] = append(l.proposed[entry], r.time.proposals[tag]...)
-	all, shared := l.written[entry]
-	l.written[entry] = r.written[tag] && (all || !shared)
+	l.noteWritten(entry, r.written[tag])
 	delete(r.time.proposals, tag)
 	delete(r.written, tag)
 	r.Machine.Appended(tag, t, i)

@@ -71,8 +71,9 @@ func (c *cluster) startWritten() (kinds []func(*cluster)) {
 		c.startWork()
 	} else {
 		for _, g := range c.groups {
-			if c.startClients(g); c.chance(2) {
-				c.after(c.between(second, 5*second), func() { c.changeDurability(g) })
+			c.startClients(g)
+			if c.chance(2) && (c.pool == nil || g == c.groups[0]) {
+				c.after(c.between(second, 5*second), func() { c.changeDurability(c.groupOf(g)) })
 			}
 		}
 	}
@@ -151,7 +152,7 @@ func (c *cluster) killAll() {
 
 // someVoters returns the nodes of a queue's spec, in random order.
 func (c *cluster) someVoters(g *group) []raftstore.NodeID {
-	names := c.registry.queue(g).Spec.Placement.Nodes
+	names := c.registry.queue(c.groupOf(g)).Spec.Placement.Nodes
 	return slices.DeleteFunc(c.shuffled(), func(id raftstore.NodeID) bool { return !slices.Contains(names, nodeName(id)) })
 }
 
