@@ -40,6 +40,7 @@ func (r *rig) drop(names ...string) {
 	r.t.Helper()
 	for _, name := range names {
 		r.change(func(api *adminclient.Client) error { return testbed.DeleteQueue(r.ctx, api, name) })
+		r.pools.Delete(name)
 		r.within(hang, name+" is gone", func() error {
 			if q, err := r.queue(name); !testbed.NotFound(err) {
 				return errors.Join(err, fmt.Errorf("it is %+v", q))
@@ -71,6 +72,13 @@ func (r *rig) put(name string, spec control.QueueSpec) {
 		spec.Durability = control.Flushed
 	}
 	spec.Replicas = max(spec.Replicas, 1)
+	if pool := r.poolOf(name); pool != "" {
+		spec.Pool = pool
+		m := adminclient.NewManifest(control.KindPool, pool, poolSpecOf(spec))
+		r.change(func(api *adminclient.Client) error {
+			return errorOf(api.Apply(adminclient.WithConsent(r.ctx), m, adminclient.ChangeOptions{}))
+		})
+	}
 	r.change(func(api *adminclient.Client) error {
 		return errorOf(api.ApplyQueue(adminclient.WithConsent(r.ctx), name, spec))
 	})
@@ -81,6 +89,9 @@ func (r *rig) observed(names ...string) {
 	r.t.Helper()
 	for _, name := range names {
 		r.within(hang, "queue "+name+" is as its spec says", func() error { return testbed.QueueReady(r.ctx, r.api(), name) })
+		if pool := r.poolOf(name); pool != "" {
+			r.within(hang, "pool "+pool+" is ready", func() error { return testbed.PoolReady(r.ctx, r.api(), pool) })
+		}
 	}
 }
 
@@ -90,7 +101,7 @@ func (r *rig) queue(name string) (*status.Queue, error) { return r.api().Queue(r
 // status returns the cluster status as the first running node collects it.
 func (r *rig) status() (*adminclient.Cluster, error) { return r.api().Cluster(r.ctx) }
 
-// group returns the state of a group: "control" or "queue/NAME".
+// group returns the state of a group: "control", "queue/NAME" or "pool/NAME".
 func (r *rig) group(name string) (status.GroupState, error) {
 	s, err := r.status()
 	if err != nil {
@@ -108,7 +119,7 @@ func (r *rig) group(name string) (status.GroupState, error) {
 func (r *rig) leader(name string) (x *node) {
 	r.t.Helper()
 	r.within(hang, "queue "+name+" has a leader", func() error {
-		g, err := r.group(status.QueueGroup(name))
+		g, err := r.group(r.groupOf(name))
 		if err != nil {
 			return err
 		}

@@ -32,9 +32,12 @@ func TestRollingRestart(t *testing.T) {
 	r := newRig(t, 3)
 	names := queueNames(count(20, 200))
 	r.applyMany(control.QueueSpec{Replicas: 3}, names)
+	pooled := []string{"pooled-1", "pooled-2"}
+	r.share("pool", control.QueueSpec{Replicas: 3}, pooled...)
+	r.applyAll(control.QueueSpec{Replicas: 3}, pooled...)
 	var recorders []*recorder
 	var work []func(context.Context)
-	for _, name := range names[:count(4, 20)] {
+	for _, name := range append(pooled, names[:count(4, 20)]...) {
 		l := r.record(name)
 		recorders = append(recorders, l)
 		p := &producer{r: r, l: l, id: "p", want: wire.Replicated(2, wire.Flushed), size: 256, every: 10 * time.Millisecond}
@@ -57,7 +60,7 @@ func TestRollingRestart(t *testing.T) {
 		t.Logf("%s is back, and every group has a leader %v later", x.Name, time.Since(began).Round(time.Millisecond))
 		r.healthy(hang)
 	}
-	r.within(hang, "the leaders are spread", func() error { return r.spread(names) })
+	r.within(hang, "the leaders are spread", r.spread)
 	t.Logf("the leaders are spread %v after the last restart", time.Since(began).Round(time.Millisecond))
 	stop()
 	for _, l := range recorders {
@@ -107,7 +110,7 @@ func (r *rig) led() error {
 }
 
 // spread returns an error if a node's number of leaderships is off its share by more than a tenth and more than one.
-func (r *rig) spread(names []string) error {
+func (r *rig) spread() error {
 	s, err := r.status()
 	if err != nil {
 		return err
@@ -118,10 +121,11 @@ func (r *rig) spread(names []string) error {
 			leads[g.Leader]++
 		}
 	}
-	share := float64(len(names)) / float64(len(r.nodes))
+	groups := len(s.Groups) - 1
+	share := float64(groups) / float64(len(r.nodes))
 	for _, x := range r.nodes {
 		if off := float64(leads[x.Name]) - share; max(off, -off) > max(share/10, 1) {
-			return fmt.Errorf("%v of %d queues", leads, len(names))
+			return fmt.Errorf("%v of %d groups", leads, groups)
 		}
 	}
 	return nil

@@ -144,7 +144,16 @@ func (m *maintenance) load(longest time.Duration) {
 	m.addWorkers(q, 8, m.http.work, false)
 	m.addPublisher(q, withID, m.http.publish, direct, longest)
 
-	m.addExchangePublisher(direct, m.queues[0], m.queues[2], m.queues[3])
+	m.share("pool", control.QueueSpec{Replicas: 3}, "pooled", "pooled-forwarded")
+	q = m.addCompressedQueue("pooled", 0, control.CompressionS2)
+	m.addWorkers(q, 4, byWork, false)
+	m.addPublisher(q, "Publish", byPublish, direct, longest)
+
+	q = m.addQueue("pooled-forwarded", shortAckTimeout)
+	m.addWorkers(q, 2, byWorkWith, true)
+	m.addPublisher(q, withID, byProducer("p"), single, longest)
+
+	m.addExchangePublisher(direct, m.queues[0], m.queues[2], m.queues[3], m.queues[5])
 }
 
 func (m *maintenance) addQueue(name string, ackTimeout time.Duration) *jobQueue {

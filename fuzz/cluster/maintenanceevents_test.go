@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"syscall"
 	"time"
 
@@ -91,12 +92,21 @@ func (m *maintenance) drain() {
 
 func (m *maintenance) transferLeaders() {
 	m.transferGroup("control", "control")
-	for _, q := range m.queues {
+	for _, q := range m.oneOfEachGroup() {
 		m.transfer(q.name)
 	}
 }
 
-func (m *maintenance) transfer(queue string) { m.transferGroup(status.QueueGroup(queue), queue) }
+// oneOfEachGroup returns the queues without those that follow another one in its pool.
+func (m *maintenance) oneOfEachGroup() []*jobQueue {
+	sameGroup := func(a, b *jobQueue) bool { return m.groupOf(a.name) == m.groupOf(b.name) }
+	return slices.CompactFunc(slices.Clone(m.queues), sameGroup)
+}
+
+func (m *maintenance) transfer(queue string) {
+	group := m.groupOf(queue)
+	m.transferGroup(group, strings.TrimPrefix(group, status.QueueGroup("")))
+}
 
 // transferGroup moves the leadership of a group, which the command line calls name, to another of its voters.
 func (m *maintenance) transferGroup(group, name string) {
@@ -195,9 +205,11 @@ func (m *maintenance) repair() {
 	m.operate("cluster", "set", "--repair-after", "10s")
 	m.terminate(x)
 	m.within(hang, "the replicas of "+x.Name+" move", func() error {
-		queues, err := m.api().Queues(m.ctx, adminclient.ListOptions{Local: true})
+		queues, _, queuesErr := m.api().ListWith(m.ctx, control.KindQueue, adminclient.ListOptions{Local: true})
+		pools, _, poolsErr := m.api().ListWith(m.ctx, control.KindPool, adminclient.ListOptions{Local: true})
+		err := cmp.Or(queuesErr, poolsErr)
 		left, moving := 0, false
-		for _, q := range queues {
+		for _, q := range append(queues, pools...) {
 			moving = moving || q.Status.Step != control.Steady
 			if slices.ContainsFunc(q.Status.Placement, func(r control.Replica) bool { return r.Node == x.Key.String() }) {
 				left++
@@ -215,12 +227,12 @@ func (m *maintenance) repair() {
 	m.operate("rebalance", "--wait")
 }
 
-// changeReplicas takes each queue to one replica or to one on every node, and back to three.
+// changeReplicas takes each group to one replica or to one on every node, and back to three.
 func (m *maintenance) changeReplicas() {
 	m.apply(deadJobs, control.QueueSpec{Replicas: len(m.nodes)}) // it may not have fewer than its queues
 	var names []string
 	for _, back := range []bool{false, true} {
-		for _, q := range m.queues {
+		for _, q := range m.oneOfEachGroup() {
 			spec := q.spec
 			if !back {
 				spec.Replicas = pick(m, []int{1, len(m.nodes)})

@@ -176,9 +176,10 @@ type cuts struct {
 var cutSizes = []int{100, 10_000}
 
 // newCuts makes four queues, with producers at all of them and a consumer at the last. The second has the codec S2, the
-// third zstd, and the last either or none.
+// third zstd, and the last either or none. The first two or the last two share a pool.
 func newCuts(r *rig, rng *rand.Rand, spec control.QueueSpec, want wire.Want, names [4]string) *cuts {
 	r.t.Helper()
+	r.share("pool", spec, names[2*rng.IntN(2):][:2]...)
 	codecs := []control.Compression{"", control.CompressionS2, control.CompressionZstd}
 	return newCutsOf(r, rng, spec, want, cutSizes, names[:], append(codecs, codecs[rng.IntN(len(codecs))])...)
 }

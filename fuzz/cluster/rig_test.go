@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 
@@ -87,6 +88,7 @@ type rig struct {
 	t     *testing.T
 	ctx   context.Context
 	nodes []*node
+	pools sync.Map // the name of each queue's pool; see share
 
 	grows bool // its clients learn the members, as those with a context file do
 	// shared, unless it is nil, is the result of client. One key may have only so many connections.

@@ -16,6 +16,7 @@ import (
 	"weida/broker/wire"
 	"weida/fuzz/testbed"
 	"weida/fuzz/testbed/tier"
+	"weida/internal/lists"
 	"weida/segment"
 	"weida/workload/checker"
 	"weida/workload/checker/load"
@@ -75,14 +76,18 @@ func (w *writtenLoad) setDurability(l *recorder, d control.Durability) {
 	done()
 }
 
-// load creates three queues and loads them. The first keeps its messages, so that an audit misses every lost one. The
-// others have a consumer, and the last one also gets medium and large bodies.
+// keptQueues is how many of the first queues of load have no consumer.
+const keptQueues = 2
+
+// load creates five queues and loads them. The first two keep their messages, so that an audit misses every lost one.
+// The others have a consumer, and one also gets medium and large bodies. A queue of each kind is in a pool.
 func (w *writtenLoad) load(d control.Durability) {
 	w.t.Helper()
-	w.create(d, "kept", "consumed", "large")
+	w.share("pool", control.QueueSpec{Replicas: 3, Durability: d}, "pooled-kept", "pooled-consumed")
+	w.create(d, "kept", "pooled-kept", "consumed", "large", "pooled-consumed")
 	// A restarted node resets a connection that sends messages at once, but an idle one lasts for seconds. So a queue's
 	// consumer shares the client of its producers.
-	clients := []*client.Client{w.client(), w.client(), w.client()}
+	clients := lists.Map(w.queues, func(*recorder) *client.Client { return w.client() })
 	var work []func(context.Context)
 	for i, x := range []struct {
 		queue, size int
@@ -91,11 +96,13 @@ func (w *writtenLoad) load(d control.Durability) {
 	}{
 		{0, 100, 2, 10 * time.Millisecond},
 		{0, 1_000, 3, 20 * time.Millisecond},
-		{1, 100, 2, 10 * time.Millisecond},
-		{1, 4_000, 2, 20 * time.Millisecond},
-		{2, 100, 2, 20 * time.Millisecond},
-		{2, wire.InlineMax + 1, 2, 500 * time.Millisecond},
-		{2, segment.MediumMax + 1, 2, 4 * time.Second},
+		{1, 100, 2, 20 * time.Millisecond},
+		{2, 100, 2, 10 * time.Millisecond},
+		{2, 4_000, 2, 20 * time.Millisecond},
+		{3, 100, 2, 20 * time.Millisecond},
+		{3, wire.InlineMax + 1, 2, 500 * time.Millisecond},
+		{3, segment.MediumMax + 1, 2, 4 * time.Second},
+		{4, 1_000, 2, 20 * time.Millisecond},
 	} {
 		p := &producer{
 			r: w.rig, l: w.queues[x.queue], id: fmt.Sprint("p", i), want: wire.Replicated(x.replicas, wire.Written),
@@ -103,7 +110,7 @@ func (w *writtenLoad) load(d control.Durability) {
 		}
 		work = append(work, p.run)
 	}
-	for i := 1; i < len(w.queues); i++ {
+	for i := keptQueues; i < len(w.queues); i++ {
 		work = append(work, (&consumer{r: w.rig, l: w.queues[i], id: "k", c: clients[i]}).run)
 	}
 	w.stop = w.background(work...)
@@ -208,7 +215,7 @@ func (r *rig) killAtOnce(list ...*node) {
 // fault finds some that are not flushed.
 func (w *writtenLoad) busy() {
 	w.t.Helper()
-	for _, l := range w.queues[1:] {
+	for _, l := range w.queues[keptQueues:] {
 		before := l.tally()
 		w.await(l, "its consumer goes on", func(c tally) bool { return c.accepted > before.accepted })
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os/exec"
+	"slices"
 	"sync"
 	"time"
 
@@ -107,6 +108,9 @@ func (g *operator) createAMQP(ctx context.Context) (a *amqpLoad, err error) {
 }
 
 func (g *operator) makeAMQPQueue(ctx context.Context, name string, spec control.QueueSpec) error {
+	if g.r.pools && slices.Contains(pooledAMQPQueues, name) {
+		spec.Pool = flushedPool
+	}
 	if _, err := g.apply(ctx, &slot{name: name}, spec); err != nil {
 		return fmt.Errorf("make queue %s: %w", name, err)
 	}

@@ -9,13 +9,14 @@ import (
 	"time"
 
 	"weida/broker/cluster/dormant"
+	"weida/broker/control"
 	"weida/fuzz/testbed"
 	"weida/workload/checker/load"
 )
 
 // This file has the queues that are used only now and then, so that their replicas close and open under the faults.
 // Each gets a producer or a consumer for half a second, every few seconds. One has delayed messages, whose delays are
-// long enough to close it. One is written if the run has written queues.
+// long enough to close it. One is written if the run has written queues. Each pool has such a queue too.
 
 const (
 	closeIdleKey = "closeIdleAfter"
@@ -25,10 +26,12 @@ const (
 	longDelay = 2*dormant.OpensAhead + 15*time.Second
 )
 
-// closesReplicas reports whether a program knows the key. A node refuses a file with an unknown one.
-func closesReplicas(bin string) (bool, error) {
-	program, err := os.ReadFile(bin)
-	return bytes.Contains(program, []byte(closeIdleKey)), err
+// findFeatures notes whether the program closes replicas, and has pools. A node refuses a file with an unknown key.
+func (r *run) findFeatures() error {
+	program, err := os.ReadFile(r.o.bin)
+	r.closing = bytes.Contains(program, []byte(closeIdleKey))
+	r.pools = bytes.Contains(program, []byte(control.PoolRecordPrefix))
+	return err
 }
 
 func (r *run) configureClosing(file testbed.NodeFile) {
@@ -42,11 +45,18 @@ func (r *run) rareSlots() []*slot {
 		return nil
 	}
 	most := min(3, r.o.nodes)
-	return []*slot{
+	list := []*slot{
 		{name: "rare", most: most, rare: true},
 		{name: "rare-delayed", most: most, rare: true, delays: true},
 		{name: "rare-wide", most: r.o.nodes, rare: true, written: r.o.withWritten()},
 	}
+	if !r.pools {
+		return list
+	}
+	return append(list,
+		(&slot{name: "rare-pooled", rare: true, delays: true}).inPool(r.o),
+		(&slot{name: "rare-pooled-written", rare: true, written: r.o.withWritten()}).inPool(r.o),
+		(&slot{name: "rare-pooled-moved", rare: true, plan: moved}).inPool(r.o))
 }
 
 // visitRareSlots starts their clients. Every delay ends before ctx does, or within a second of that.

@@ -27,6 +27,7 @@
 //	amqp.go       AMQP clients on each node
 //	readers.go    streams and their readers
 //	closing.go    queues whose replicas close and open
+//	pools.go      queues that share a group
 //	jobs.go       the AMQP application of --jobs, beside those of groups.go and levers.go
 //	single.go     one node that is only killed
 //	broken.go     the safety rules that --break disables

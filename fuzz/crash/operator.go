@@ -119,6 +119,7 @@ func (g *operator) apply(ctx context.Context, s *slot, spec control.QueueSpec) (
 // create creates a queue and waits until it is ready.
 func (g *operator) create(ctx context.Context, s *slot) error {
 	spec := g.r.spec(s, s.most, g.rng)
+	spec.Pool = s.pool
 	changed := g.changing(s, checker.Apply, spec)
 	made, err := g.apply(ctx, s, spec)
 	if err != nil {
@@ -175,11 +176,12 @@ func (g *operator) delete(ctx context.Context, s *slot) error {
 	})
 }
 
-// move changes a queue's replicas. The cluster does that gradually, so the history's Change ends only when the move is
-// complete.
+// move changes the replicas of a queue, or of its pool. The cluster does that gradually, so the history's Change ends
+// only when the move is complete.
 func (g *operator) move(s *slot) {
-	q := s.Current()
-	if q == nil || g.r.o.nodes == 1 || !s.moving.CompareAndSwap(false, true) {
+	moved := g.r.sharing(s)
+	s = moved[0]
+	if s.Current() == nil || g.r.o.nodes == 1 || !s.moving.CompareAndSwap(false, true) {
 		return
 	}
 	counts := []int{1, 3}
@@ -187,20 +189,28 @@ func (g *operator) move(s *slot) {
 		counts = append(counts, 5)
 	}
 	spec := g.r.spec(s, counts[g.rng.IntN(len(counts))], g.rng)
-	changed := g.changing(s, checker.Apply, spec)
+	changed := make(map[uint64]func(checker.Fate, uint64)) // by uid
+	for _, x := range moved {
+		changed[x.last] = g.changing(x, checker.Apply, spec)
+	}
 	watcher := g.r.newOperator(g.rng.Uint64())
 	g.r.moves.Go(func() {
 		defer s.moving.Store(false)
+		fate := checker.Done
 		if err := watcher.reshape(g.r.all, s, spec); err != nil {
-			changed(checker.Unknown, q.UID)
-		} else {
-			changed(checker.Done, q.UID)
+			fate = checker.Unknown
+		}
+		for uid, end := range changed {
+			end(fate, uid)
 		}
 	})
 }
 
 // reshape applies a spec and waits until it is in effect.
 func (g *operator) reshape(ctx context.Context, s *slot, spec control.QueueSpec) error {
+	if s.pool != "" {
+		return g.reshapePool(ctx, s.pool, spec)
+	}
 	wanted, err := g.apply(ctx, s, spec)
 	if !g.count(err) {
 		return err
@@ -218,6 +228,8 @@ func (g *operator) transfer(ctx context.Context, s *slot) {
 	group := status.QueueGroup(s.name)
 	if g.rng.IntN(10) == 0 {
 		group = status.ControlName
+	} else if q, err := g.look(ctx, s.name); err == nil && !q.HasGroup() {
+		group = status.PoolGroup(q.Spec.Pool)
 	}
 	g.count(g.ask(ctx, func(ctx context.Context, api *adminclient.Client) error {
 		_, err := api.TransferLeader(ctx, group, g.r.names[g.rng.IntN(len(g.r.names))], false)

@@ -28,7 +28,8 @@ type slot struct {
 	load.Slot
 	name string
 	plan plan
-	most int // replicas
+	most int    // replicas
+	pool string // "" for none
 	// written means that its queues are written, at least at times.
 	written bool
 	codec   control.Compression // empty for none
@@ -49,12 +50,13 @@ type slot struct {
 
 // slots returns the queue names of a run. Of every ten, one has a single replica, one is moved, and two are recreated.
 // Three are written, and one of those changes its durability. Every second moved or single-replica one is written too.
-// Some are compressed, some are bound to an exchange, and two of every three have idempotency keys.
+// Some are compressed, some are bound to an exchange, and two of every three have idempotency keys. With pools, seven
+// of every twenty are in one.
 //
 // The producer with idempotency keys resends messages whose outcome is unknown, and some confirmed ones. Each must be
 // stored once. Half of the messages of a compressed queue have bodies that compress, in all three size classes. After
 // the drain it gets one more body of each class, which the disks must hold compressed.
-func slots(o options) (list []*slot) {
+func slots(o options, pools bool) (list []*slot) {
 	for i := range o.queues {
 		s := &slot{name: fmt.Sprintf("q%03d", i), most: min(3, o.nodes)}
 		switch i % 10 {
@@ -75,6 +77,12 @@ func slots(o options) (list []*slot) {
 		}
 		s.codec, s.keyed, s.bound = codecs[i%20], i%3 != 2, isBound(i)
 		s.Compressible = s.codec != ""
+		if pools && slices.Contains(pooledSlots, i%20) {
+			if i%20 == slices.Max(pooledSlots) {
+				s.plan = moved
+			}
+			s.inPool(o)
+		}
 		list = append(list, s)
 	}
 	return list

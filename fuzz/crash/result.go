@@ -181,6 +181,9 @@ func (res *result) rows(row func(format string, args ...any)) {
 	if d := res.dormancy; res.closing {
 		row("replicas seen dormant, with a node out, open again\t%d, %d, %d", d.closed, d.nodeOut, d.opened)
 	}
+	if d := res.closedMembers; res.pools {
+		row("queues in pools, seen closed, open again\t%d, %d, %d", res.pooled, d.closed, d.opened)
+	}
 	row("healed and drained after\t%v", res.healed.Round(10*time.Millisecond))
 	for _, s := range res.nodes {
 		if s.out != "" {

@@ -59,6 +59,8 @@ type run struct {
 	nodes   []*node
 	net     *network // nil where there are no partitions
 	closing bool     // the nodes close the replicas of unused queues
+	pools   bool     // some queues are in pools
+	pooled  int      // how many, at the start
 	fragile int      // the only node whose files are damaged
 	history *checker.Recorder
 	slots   []*slot
@@ -94,6 +96,8 @@ type run struct {
 	samples  []sample      // guarded by mu
 	dormancy dormancy      // used by watchDormant
 	elected  []change      // guarded by mu
+
+	closedMembers dormancy // used by watchClosed
 }
 
 // Short-lived queues have few enough operations to be checked for linearizability. A search that takes too long is
@@ -152,7 +156,7 @@ func attackAll(ctx context.Context, o options) (res *result, err error) {
 // build creates the network, the disks and the nodes.
 func (r *run) build() (err error) {
 	o := testbed.Options{Bin: r.o.bin, Dir: r.dir, Nodes: r.o.nodes, Messages: r.o.jobs} // the operator searches
-	if r.closing, err = closesReplicas(r.o.bin); err != nil {
+	if err := r.findFeatures(); err != nil {
 		return err
 	}
 	o.Configure = func(x *testbed.Node, file testbed.NodeFile) {
@@ -224,7 +228,12 @@ func (r *run) load(ctx context.Context, plan []fault) error {
 	g := r.newOperator(1001)
 	making, cancel := context.WithTimeout(ctx, 2*time.Minute)
 	defer cancel()
-	r.slots = append(slots(r.o), r.rareSlots()...)
+	if r.pools {
+		if err := g.createPools(making); err != nil {
+			return err
+		}
+	}
+	r.slots = append(slots(r.o, r.pools), r.rareSlots()...)
 	r.began = time.Now()
 	err := concurrently(r.slots, func(s *slot) error {
 		return r.newOperator(4000+uint64(slices.Index(r.slots, s))).create(making, s)
@@ -258,6 +267,11 @@ func (r *run) load(ctx context.Context, plan []fault) error {
 	}
 	if r.readers, err = g.createReaders(making); err != nil {
 		return err
+	}
+	if r.pools {
+		if err := r.countPooled(making); err != nil {
+			return err
+		}
 	}
 	ctx, cancel = context.WithTimeout(ctx, r.o.duration)
 	defer cancel()
@@ -300,6 +314,7 @@ func (r *run) load(ctx context.Context, plan []fault) error {
 	work.Go(func() { g.work(ctx) })
 	work.Go(func() { r.newOperator(1002).watchLosses(ctx) })
 	work.Go(func() { r.watchDormant(ctx) })
+	work.Go(func() { r.newOperator(1010).watchClosed(ctx) })
 	work.Go(func() { r.sampling(ctx, cancel) })
 	err = r.attack(ctx, plan)
 	work.Wait()

@@ -59,7 +59,11 @@ func NotFound(err error) bool {
 
 // QueueReady returns an error unless a node knows a queue as ready, with its latest spec in effect.
 func QueueReady(ctx context.Context, api *adminclient.Client, name string) error {
-	q, err := api.Get(ctx, control.KindQueue, name)
+	return ready(ctx, api, control.KindQueue, name)
+}
+
+func ready(ctx context.Context, api *adminclient.Client, kind control.Kind, name string) error {
+	q, err := api.Get(ctx, kind, name)
 	if err == nil && (q.Status.ObservedGeneration != q.Metadata.Generation || q.Status.Phase != control.Ready) {
 		err = fmt.Errorf("generation %d of %d, %+v", q.Status.ObservedGeneration, q.Metadata.Generation, q.Status)
 	}

@@ -5,6 +5,7 @@ package frameworks
 import (
 	"crypto/rand"
 	"net/url"
+	"strings"
 	"testing"
 
 	"weida/fuzz/testbed"
@@ -21,11 +22,20 @@ func amqpURL(login *url.Userinfo, addr string) string {
 	return (&url.URL{Scheme: "amqp", User: login, Host: addr, Path: "/"}).String()
 }
 
-// startWeida starts three nodes.
-func startWeida(t *testing.T) (servers []server) {
+// launchWeida starts three nodes.
+func launchWeida(t *testing.T) *testbed.Cluster {
 	bin, err := testbed.Build(t.TempDir())
 	must(t, err)
 	c := testbed.Launch(t, testbed.Options{Bin: bin, Nodes: 3, AMQP: true})
+	if !strings.HasSuffix(t.Name(), streamsTest) { // no stream joins a pool
+		c.PoolIfAsked(t)
+	}
+	return c
+}
+
+// startWeida is launchWeida with a client that has all permissions.
+func startWeida(t *testing.T) (servers []server) {
+	c := launchWeida(t)
 	login, err := c.AddAMQPClient(bounded(t))
 	must(t, err)
 	for _, x := range c.Nodes {

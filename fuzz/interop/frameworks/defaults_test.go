@@ -38,9 +38,7 @@ type teamApp struct {
 // connection here, and it waits for the running jobs.
 func TestDefaults(t *testing.T) {
 	tier.Long(t)
-	bin, err := testbed.Build(t.TempDir())
-	must(t, err)
-	c := testbed.Launch(t, testbed.Options{Bin: bin, Nodes: 3, AMQP: true})
+	c := launchWeida(t)
 	var apps []*teamApp
 	for _, a := range withDefaults {
 		m := newTeam(t, c)

@@ -66,10 +66,12 @@ func TestRabbitMQ(t *testing.T) {
 	checkFrameworks(t, startRabbitMQ)
 }
 
+const streamsTest = "streams"
+
 func checkFrameworks(t *testing.T, start func(*testing.T) []server) {
 	t.Run("steps", func(t *testing.T) { checkSteps(t, start(t)[0].url, applications) })
 	t.Run("restarts", func(t *testing.T) { checkRestarts(t, start(t), reconnecting...) })
-	t.Run("streams", func(t *testing.T) {
+	t.Run(streamsTest, func(t *testing.T) {
 		servers := start(t)
 		for _, a := range streaming {
 			t.Run(a.name, func(t *testing.T) { checkRestarts(t, servers, a) })

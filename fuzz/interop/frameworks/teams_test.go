@@ -123,9 +123,7 @@ func (m *team) occupy() *amqp091.Connection {
 // they have sent without an error, and go on when there is room.
 func TestTeams(t *testing.T) {
 	tier.Long(t)
-	bin, err := testbed.Build(t.TempDir())
-	must(t, err)
-	c := testbed.Launch(t, testbed.Options{Bin: bin, Nodes: 3, AMQP: true})
+	c := launchWeida(t)
 	for _, a := range []struct {
 		traffic
 		queue string

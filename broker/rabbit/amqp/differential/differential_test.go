@@ -19,6 +19,7 @@ import (
 	"weida/fuzz/testbed"
 	"weida/fuzz/testbed/rabbitmq"
 	"weida/fuzz/testbed/tier"
+	"weida/internal/lists"
 )
 
 // Both brokers move dead letters and deliver in the background. A run goes on as soon as they agree, which may be
@@ -53,7 +54,7 @@ func TestSameAsRabbitMQ(t *testing.T) {
 	tier.System(t)
 	c := &comparison{weida: startWeida(t, 1)[0]}
 	if *against != "" {
-		c.rabbit = startBinary(t, *against, 1)[0]
+		c.rabbit = startBinary(t, *against, 1).Nodes[0].AMQP
 		c.checkSequences(t)
 		return
 	}
@@ -203,18 +204,17 @@ func onBoth(sessions [2]*session, f func(*session) string) (difference string) {
 
 // startWeida returns the addresses of the nodes.
 func startWeida(t *testing.T, nodes int) []string {
-	return startBinary(t, must(testbed.Build(t.TempDir())), nodes)
+	c := startBinary(t, must(testbed.Build(t.TempDir())), nodes)
+	c.PoolIfAsked(t)
+	return lists.Map(c.Nodes, func(x *testbed.Node) string { return x.AMQP })
 }
 
-func startBinary(t *testing.T, bin string, nodes int) (addrs []string) {
+func startBinary(t *testing.T, bin string, nodes int) *testbed.Cluster {
 	o := testbed.Options{Bin: bin, Nodes: nodes, Standalone: nodes == 1, AMQP: true}
 	o.Configure = func(x *testbed.Node, file testbed.NodeFile) {
 		file["amqp"] = testbed.NodeFile{"listen": x.AMQP, "declare": "admin", "guest": true}
 	}
-	for _, x := range testbed.Launch(t, o).Nodes {
-		addrs = append(addrs, x.AMQP)
-	}
-	return addrs
+	return testbed.Launch(t, o)
 }
 
 func startRabbitMQ(t *testing.T) string {

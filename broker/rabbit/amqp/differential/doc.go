@@ -5,5 +5,5 @@
 //
 // The system tier runs a sample with a fixed seed, and the long tier 5,000 sequences and 200 scenarios. WEIDA_SEED
 // sets the seed, and WEIDA_BUILT names another weida binary. The tests need the RabbitMQ that `.ci/install rabbitmq`
-// installs.
+// installs. With WEIDA_POOLS=1, defaults put weida's queues into pools.
 package differential
