@@ -120,7 +120,11 @@ func readRequest(r io.Reader) ([]byte, error) {
 	if n > CallMax {
 		return nil, malformed("request of %d bytes", n)
 	}
-	return grow(r, nil, int(n))
+	request, err := grow(r, nil, int(n))
+	if err != nil {
+		return nil, err
+	}
+	return request, drained(r) // QUIC frees a stream only once its end has been read
 }
 
 // errCall is returned by readStreamHead for a stream that is a call.

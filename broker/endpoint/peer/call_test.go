@@ -4,8 +4,11 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"io"
 	"testing"
+	"time"
 
+	"weida/broker/endpoint"
 	"weida/fuzz/testbed/virtual"
 	"weida/raftstore"
 )
@@ -52,6 +55,31 @@ func TestCall(t *testing.T) {
 		r.nodes[1].close()
 		if err := <-ended; err == nil {
 			t.Error("a call of a node that is gone was answered")
+		}
+	})
+}
+
+func TestCallWhoseEndArrivesLateFreesItsStream(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		echo := func(_ context.Context, _ raftstore.NodeID, request []byte) ([]byte, error) { return request, nil }
+		r := newRig(t, 2, func(o *Options) { o.Serve = echo })
+		r.meet()
+		conn := r.nodes[0].links.pairTo(2, 0).conn[kindPayload]
+		for n := range 2 * endpoint.RaftStreamsDefault {
+			ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
+			s, err := conn.OpenStreamSync(ctx)
+			cancel()
+			if err != nil {
+				t.Fatalf("call %d has no stream: %v", n, err)
+			}
+			_, written := s.Write(encodeCall([]byte("x")))
+			time.Sleep(10 * time.Millisecond)
+			closed := s.Close()
+			answer, err := io.ReadAll(s)
+			err = errors.Join(written, closed, err)
+			if err != nil || !bytes.Equal(answer, []byte{streamTaken, 'x'}) {
+				t.Fatalf("call %d: %q, %v", n, answer, err)
+			}
 		}
 	})
 }
