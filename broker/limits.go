@@ -243,8 +243,9 @@ func nodeLimits() []LimitRow {
 		},
 		{
 			"channels per connection",
-			fmt.Sprintf("%d, and up to %d with a share of %d for all connections",
-				session.ChannelsMin, session.ChannelsMax, session.ChannelBudget),
+			fmt.Sprintf("%d, and up to %d; all connections share one for each %s of the memory budget, at least %d",
+				session.ChannelsMin, session.ChannelsMax, size(wire.ChannelWindowMin),
+				session.ChannelBudget(memory.Budget{Bytes: memory.Min})),
 			"the Go client opens another connection",
 		},
 		{

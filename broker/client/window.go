@@ -1,6 +1,7 @@
 package client
 
 import (
+	"slices"
 	"sync"
 	"time"
 
@@ -77,15 +78,17 @@ type window struct {
 	grows    bool
 	countMax int
 
-	queued      []uint64 // the write queue: a ring of sequences, as long as slots
-	first       int      // index of the head of queued
-	queuedCount int
+	queued []uint64 // the write queue is queued[first:]
+	first  int
 }
+
+// slotsFirst is how many slots a window begins with, so that an idle producer costs little.
+const slotsFirst = 4
 
 func newWindow(messages int, bytes int64, next uint64) window {
 	return window{
-		slots: make([]*slot, messages), low: next, high: next, next: next, fresh: true, sizeMax: bytes,
-		queued: make([]uint64, messages), countMax: messages,
+		slots: make([]*slot, min(messages, slotsFirst)), low: next, high: next, next: next, fresh: true, sizeMax: bytes,
+		countMax: messages,
 	}
 }
 
@@ -125,6 +128,9 @@ func (w *window) makeSpace(seq uint64, size int64) bool {
 	if w.size > 0 && w.size+size > w.sizeMax {
 		return false
 	}
+	for w.low < w.high && seq >= w.low+uint64(len(w.slots)) && len(w.slots) < w.countMax {
+		w.resize(uint64(min(2*len(w.slots), w.countMax)))
+	}
 	if w.grows && !w.fit(seq) {
 		return false
 	}
@@ -156,16 +162,11 @@ func (w *window) fit(seq uint64) bool {
 }
 
 func (w *window) resize(n uint64) {
-	slots, queued := make([]*slot, n), make([]uint64, 0, n)
+	slots := make([]*slot, n)
 	for seq := w.low; seq < w.high; seq++ {
 		slots[seq%n] = w.at(seq)
 	}
-	for seq, u := w.head(); u != nil; seq, u = w.head() {
-		queued = append(queued, seq)
-		w.pop()
-	}
-	w.slots, w.queued = slots, queued[:n]
-	w.first, w.queuedCount = 0, len(queued)
+	w.slots = slots
 }
 
 // refusal returns the reason why seq cannot be sent, or nil. The result stays valid while the caller holds
@@ -218,13 +219,16 @@ func (w *window) describe(u *slot, attrs *attributes) {
 }
 
 func (w *window) push(seq uint64) {
-	w.queued[(w.first+w.queuedCount)%len(w.queued)] = seq
-	w.queuedCount++
+	if w.first > len(w.queued)/2 {
+		w.queued = slices.Delete(w.queued, 0, w.first)
+		w.first = 0
+	}
+	w.queued = append(w.queued, seq)
 }
 
 // head returns the next message to write, or nil. It skips messages that were answered meanwhile.
 func (w *window) head() (uint64, *slot) {
-	for w.queuedCount > 0 {
+	for w.first < len(w.queued) {
 		seq := w.queued[w.first]
 		if u := w.get(seq); u != nil {
 			return seq, u
@@ -234,14 +238,12 @@ func (w *window) head() (uint64, *slot) {
 	return 0, nil
 }
 
-func (w *window) pop() {
-	w.first = (w.first + 1) % len(w.queued)
-	w.queuedCount--
-}
+func (w *window) pop() { w.first++ }
 
 // rewrite resets the write queue to all waiting messages, in sequence order.
 func (w *window) rewrite() {
-	w.first, w.queuedCount = 0, 0
+	w.queued = w.queued[:0]
+	w.first = 0
 	for seq := w.low; seq < w.high; seq++ {
 		if w.state(seq) == waiting {
 			w.push(seq)

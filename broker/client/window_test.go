@@ -48,3 +48,24 @@ func TestGrowingWindow(t *testing.T) {
 		t.Errorf("the window keeps %d slots", len(w.slots))
 	}
 }
+
+// A window begins small, and takes as many messages as its limit allows.
+func TestWindowGetsSlotsAsItFills(t *testing.T) {
+	const size = 100
+	w := newWindow(size, 1<<20, 7)
+	if len(w.slots) > slotsFirst {
+		t.Errorf("an idle window has %d slots", len(w.slots))
+	}
+	for w.makeSpace(w.next, 1) {
+		w.add(w.next, time.Time{}, []byte{byte(w.next)}, nil)
+	}
+	if w.count != size {
+		t.Errorf("the window takes %d messages", w.count)
+	}
+	for want := uint64(7); want < w.next; want++ {
+		if seq, u := w.head(); seq != want || u.body[0] != byte(want) {
+			t.Fatalf("the next message to write is %d, want %d", seq, want)
+		}
+		w.pop()
+	}
+}

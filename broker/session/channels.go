@@ -9,11 +9,15 @@ import (
 	"weida/broker/endpoint/channel"
 	"weida/broker/endpoint/transport"
 	"weida/broker/wire"
+	"weida/internal/host/memory"
 	"weida/internal/host/wait"
 )
 
 // channelStream admits the one stream of a connection that may carry channels. The zero value is ready.
 type channelStream struct{ opened atomic.Bool }
+
+// ChannelBudget returns how many channels the connections of a node share. Each can hold an unread window.
+func ChannelBudget(m memory.Budget) uint64 { return uint64(max(m.Part(wire.ChannelWindowMin), 16<<10)) }
 
 // serveChannels serves a stream that began with OPEN_CHANNELS. Each channel is served like a stream. When the node
 // stops, the stream ends after its last channel.

@@ -11,7 +11,7 @@ const (
 	// ConnectionsMax limits the connections of a node, and KeyConnectionsMax those of one key from all addresses.
 	ConnectionsMax, KeyConnectionsMax = 1024, 256
 	// A connection may have ChannelsMin channels, and up to ChannelsMax with its share of the node's ChannelBudget.
-	ChannelsMin, ChannelsMax, ChannelBudget = 32, 1024, 16 << 10
+	ChannelsMin, ChannelsMax = 32, 1024
 	// InFlightMessagesMax and InFlightBytesMax limit the unanswered messages of a producer's stream.
 	InFlightMessagesMax, InFlightBytesMax = 1024, 16 << 20
 	// ExchangeInFlightMax replaces InFlightMessagesMax for a stream to an exchange, whose queues answer independently.

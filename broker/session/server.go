@@ -111,7 +111,7 @@ func NewServer(o Options) *Server {
 	}
 	s := &Server{
 		o: o, warn: rate.Sometimes{Interval: time.Second}, denials: newAuditLimit(), cleanups: newAuditLimit(),
-		channels: channel.NewBudget(ChannelBudget),
+		channels: channel.NewBudget(ChannelBudget(o.Memory)),
 		windows:  channel.NewBudget(uint64(o.Memory.Part(memory.ChannelWindowsDivisor))),
 		conns:    make(map[transport.Conn]bool), keys: make(map[endpoint.Fingerprint]*clientKey),
 		dialed: make(chan transport.Conn), silences: rate.Sometimes{Interval: time.Second},
