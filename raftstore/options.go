@@ -157,6 +157,8 @@ type OwnerOptions struct {
 	Dissolved bool
 	// Recovery, if not nil, also allows the log of a replica that has other members.
 	Recovery *Recovery
+	// Shared says that many queues use the log; see wal.Log.ShareAmongMany.
+	Shared bool
 }
 
 // ReplicaOptions configures OpenReplica.
@@ -175,6 +177,8 @@ type ReplicaOptions struct {
 	// Stored, if not nil, is called on the caller's goroutine once the log exists durably and before the replica takes
 	// part in its group. If it fails, OpenReplica returns its error and keeps the log.
 	Stored func() error
+	// Shared is as in OwnerOptions.
+	Shared bool
 }
 
 // Genesis is the initial state of a replicated group: an empty machine, a configuration, and the position after which

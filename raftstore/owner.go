@@ -79,6 +79,9 @@ func (h *Host) OpenOwner(id GroupID, m Machine, opts OwnerOptions) (Group, error
 		if err != nil {
 			return nil, err
 		}
+		if opts.Shared {
+			log.ShareAmongMany()
+		}
 		o := &owner{temporary: opts.Temporary}
 		if !exists {
 			o.term = log.HardState().Term

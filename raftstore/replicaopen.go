@@ -58,6 +58,9 @@ func openReplicaLog(store *wal.Store, id GroupID, o *ReplicaOptions) (log *wal.L
 	if log, err = store.OpenLogFrom(id, origin); err != nil {
 		return nil, false, err
 	}
+	if o.Shared {
+		log.ShareAmongMany()
+	}
 	if o.Stored != nil {
 		if err := o.Stored(); err != nil {
 			return nil, false, errors.Join(err, log.Close())

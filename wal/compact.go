@@ -35,6 +35,7 @@ type compactor struct {
 	manifest *manifestStore
 
 	trimDue     bool           // a trim was requested since the last trim job
+	shared      bool           // see Log.ShareAmongMany
 	claimed     bool           // the owner has retained the live bodies, so the others may be dropped
 	restoring   bool           // the owner is about to retain them again; nothing may be dropped until then
 	deadTerm    segment.Term   // body files of lower terms may be dropped if no entry names them
@@ -57,8 +58,17 @@ const (
 
 // worthCopying reports whether to copy the live bytes out of a prefix of total bytes.
 func (cp *compactor) worthCopying(live, total int64) bool {
-	return live == 0 || live*compactShare <= total && (total-live)*compactGain >= cp.segs.sealedBytes
+	needed := live * compactShare
+	if cp.shared {
+		needed = live * 5 / 2
+	}
+	return live == 0 || needed <= total && (total-live)*compactGain >= cp.segs.sealedBytes
 }
+
+// ShareAmongMany says that the log has the bodies of many users, so that a large backlog may rest in it while other
+// bodies pass. A prefix is then compacted when its live bodies take two fifths of it. The log stays smaller, and every
+// two bytes copied free three.
+func (l *Log) ShareAmongMany() { l.compactor.shared = true }
 
 // copying is the state of the current compaction.
 type copying struct {

@@ -544,16 +544,20 @@ func TestScrubDuringTrim(t *testing.T) {
 // The compactor chooses the shortest covered prefix of which at most a quarter is live.
 func TestCompactorChoosesPrefix(t *testing.T) {
 	for _, tt := range []struct {
-		live []int64 // of the 100 bodies in each segment
-		snap segment.Index
-		want int
+		live   []int64 // of the 100 bodies in each segment
+		snap   segment.Index
+		shared bool
+		want   int
 	}{
-		{[]int64{25, 100}, 9, 1},
-		{[]int64{26, 100}, 9, 0},
-		{[]int64{100, 0, 0, 0, 0}, 9, 4},
-		{[]int64{100, 0, 0, 0, 0}, 3, 0},
+		{[]int64{25, 100}, 9, false, 1},
+		{[]int64{26, 100}, 9, false, 0},
+		{[]int64{100, 0, 0, 0, 0}, 9, false, 4},
+		{[]int64{100, 0, 0, 0, 0}, 3, false, 0},
+		{[]int64{40, 100}, 9, true, 1},
+		{[]int64{41, 100}, 9, true, 0},
 	} {
 		cp := &compactor{segs: &segmentSet{}, bodies: &bodyTable{}, entries: &entryTable{snap: Mark{Index: tt.snap}}}
+		cp.shared = tt.shared
 		for i, live := range tt.live {
 			n := segment.Index(i + 1)
 			cp.segs.list = append(cp.segs.list, &seg{

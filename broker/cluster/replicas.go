@@ -175,6 +175,7 @@ func (r *Replicas) openLog(k *control.Queue, row *control.Replica, past *engine.
 			Temporary: temporary,
 			Dissolved: true, // the registry says that any earlier Raft group has ended
 			Recovery:  recovery,
+			Shared:    k.Spec.IsPool,
 			FirstTerm: raftstore.Term(1 + r.cluster.SkippedTerms()),
 		})
 	} else {
@@ -234,6 +235,7 @@ func (r *Replicas) openRaft(m raftstore.Machine, k *control.Queue, row *control.
 		return raftstore.ErrNoSuchGroup
 	}
 	o := raftstore.ReplicaOptions{Self: id, Genesis: engine.GenesisOf(k, row), Preferred: engine.PreferredOf(k)}
+	o.Shared = k.Spec.IsPool
 	o.Genesis.Term += raftstore.Term(r.cluster.SkippedTerms())
 	if row.Made && !aloneIn(k, row) {
 		// An owner's log here comes from a recovery that this registry has yet to learn of. It must not become the log of
