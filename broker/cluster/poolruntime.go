@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"weida/broker/control"
+	"weida/broker/queue/engine"
 )
 
 // This file has the part of reconcilerRuntime that implements control.PoolRuntime.
@@ -45,6 +46,15 @@ func (rt *reconcilerRuntime) Leave(pool uint64, k control.Queue) (bool, error) {
 	return p.Leave(k.Metadata.UID, k.Metadata.ResourceVersion)
 }
 
+// LeaveAll implements control.PoolRuntime.
+func (rt *reconcilerRuntime) LeaveAll(pool uint64, deleted func(uint64) bool, version uint64) (bool, error) {
+	p := rt.queues.pool(pool)
+	if p == nil {
+		return false, errNotOpen
+	}
+	return p.LeaveAll(deleted, version)
+}
+
 // ensurePooled is Ensure for a member of a pool that this node leads.
 func (rt *reconcilerRuntime) ensurePooled(k *control.Queue) (bool, error) {
 	uid := k.Metadata.UID
@@ -54,6 +64,8 @@ func (rt *reconcilerRuntime) ensurePooled(k *control.Queue) (bool, error) {
 		return false, errNotOpen
 	case rt.jobs.busy(uid):
 		return false, nil
+	case q == nil && k.Metadata.Generation == 1 && k.Status.ObservedGeneration == 0 && engine.NeedsNoEntry(&k.Spec):
+		return true, nil // it stays closed until its first request
 	case q != nil && q.Leadership().Local != nil && (q.Ready() || k.Status.ObservedGeneration == 0):
 		return rt.adopt(q, k)
 	}

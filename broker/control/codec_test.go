@@ -346,7 +346,7 @@ func TestSnapshotSurvives(t *testing.T) {
 		s.history, back.history = history{}, history{}
 		if d := cmp.Diff(s, back, cmp.AllowUnexported(State{}, nodeTable{}, retiredSet{}, named{}, history{}),
 			cmp.AllowUnexported(ClientTable{}, exchangeTable{}, placementTable{}, definitionTable{}, revocationTable{}),
-			cmp.AllowUnexported(policySet{}, index{}, uidGroups{}, quotaUsage{}, quotaShare{}, omissions{}),
+			cmp.AllowUnexported(lostEntries{}, policySet{}, index{}, uidGroups{}, quotaUsage{}, quotaShare{}, omissions{}),
 			cmp.Transformer("bindings", func(t routing.Table) int { return t.Len() }),
 			emptyIsNil); d != "" {
 			t.Error(d)

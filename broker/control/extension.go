@@ -107,6 +107,7 @@ func (s *State) otherExtensions() []extensionField {
 		{146, "the upgrade to delay queues", once, s.writeDelayQueuesAt, s.readDelayQueuesAt},
 		{171, "an ownerless queue", repeated, s.writeOwnerless, s.readOwnerless},
 		{175, "the pools of defaults", repeated, s.writeDefaultPools, s.readDefaultPools},
+		{176, "the lost entries", once, s.lostEntries.write, s.lostEntries.read},
 	},
 		connectorFields.inSnapshot(s.connectors.specs, func(d *decoder) *ConnectorSpec {
 			if c := s.findUID(KindConnector, d.Uint()).connector; c != nil {

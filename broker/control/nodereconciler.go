@@ -184,7 +184,10 @@ func (r *NodeReconciler) ensure(t *task, q Queue, row *Replica, s *State) outcom
 	if row.Owner {
 		t.succeeded()
 		if q.Status.Step == Recovering {
-			r.recoverPooled(&q, s)
+			done, err = r.recoverPooled(&q, s)
+			if !done {
+				return r.unfinished(t, err)
+			}
 			return outcome{command: &Command{Reached: &Reached{KindQueue, q.Metadata.UID, q.Status.Epoch}}}
 		}
 		return r.report(t, &q, s, nil)

@@ -263,3 +263,21 @@ func TestQueueJoinsOnlyAPoolThatHasBeenReady(t *testing.T) {
 		t.Errorf("%d joins, and the outcome %+v", pools.joins, out)
 	}
 }
+
+func TestQueueThatARefoundingMayHaveLostIsNotDeleted(t *testing.T) {
+	r, _, q := newPoolRegistry(t)
+	before := r.s.version
+	r.s.noteLostEntries(RecoveryGap)
+	r.s.version = RecoveryGap + 5
+	s, err := Restore(r.s.Snapshot())
+	if err != nil {
+		t.Fatal(err)
+	}
+	for uid, want := range map[uint64]bool{
+		q.Metadata.UID: false, 1: true, before + 1: false, RecoveryGap + 1: true, RecoveryGap + 6: false,
+	} {
+		if s.wasDeleted(uid) != want {
+			t.Errorf("wasDeleted(%d) is not %t", uid, want)
+		}
+	}
+}

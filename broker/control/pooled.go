@@ -127,7 +127,7 @@ func (s *State) withDefaultPool(m *Mutation, taken *TakenDefaults) (*Mutation, *
 		in.Queue = new(m.Queue.WithDefaults())
 		in.Queue.Pool = pool
 		in.Queue.Replicas = s.replicasIn(s.pool(pool), m, &t)
-		err := cmp.Or(s.admitPooled(&in, nil), s.admitDeadLetters(&in, &t))
+		err := cmp.Or(s.admitPooled(&in, nil), s.admitDeadLetters(&in, &t), s.refuseLostPool(&in))
 		if err == nil {
 			t.Fields = append(t.Fields, pathPool)
 			return &in, &t
@@ -136,6 +136,15 @@ func (s *State) withDefaultPool(m *Mutation, taken *TakenDefaults) (*Mutation, *
 	}
 	t.LeftOut = append(t.LeftOut, LeftOutDefault{pathPool, clip(why, messageMax)})
 	return m, &t
+}
+
+// refuseLostPool refuses a queue whose pool serves only after a recovery.
+func (s *State) refuseLostPool(m *Mutation) *Error {
+	pool := s.pool(m.Queue.Pool)
+	if pool == nil || s.nodes.dataLoss(&pool.Status) == nil {
+		return nil
+	}
+	return invalid(KindQueue, m.Name, fieldPool, "the pool %.80q has lost most of its replicas", m.Queue.Pool)
 }
 
 // replicasIn returns the replicas that a new queue asks of a pool from its defaults. Those are the pool's own, unless

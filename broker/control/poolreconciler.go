@@ -40,14 +40,20 @@ func (r *NodeReconciler) pooled(t *task, record *Queue, s *State) outcome {
 	return outcome{status: ready, settled: !q.changing()}
 }
 
-// recoverPooled schedules the queues of a group that has just been recovered, because their joins may be lost.
-func (r *NodeReconciler) recoverPooled(pool *Queue, s *State) {
+// recoverPooled completes the recovery of a pool, whose log may lack leaves and joins. It removes the members that were
+// deleted, and then schedules the pool's queues.
+func (r *NodeReconciler) recoverPooled(pool *Queue, s *State) (done bool, err error) {
 	if !pool.Spec.IsPool {
-		return
+		return true, nil
+	}
+	done, err = r.o.Pools.LeaveAll(pool.Metadata.UID, s.wasDeleted, s.version)
+	if !done {
+		return false, err
 	}
 	for _, uid := range s.index.pooled.members[pool.PoolName()].sorted() {
 		r.restart(uid)
 	}
+	return true, nil
 }
 
 // unfinished returns the wait for work on a pooled queue. An error is one of the pool's group, whose record reports it.

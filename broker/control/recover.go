@@ -93,6 +93,7 @@ type Refounding struct {
 
 // Apply rewrites a registry. The result is the first snapshot of the new control log.
 func (f *Refounding) Apply(s *State) {
+	s.noteLostEntries(f.Version)
 	s.version, s.clusterVersion = f.Version, max(s.clusterVersion, OperationsVersion)
 	s.history.index = f.Version
 	s.placements.retired = retiredSet{} // the survivors set aside every log that is not kept

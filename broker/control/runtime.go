@@ -110,6 +110,8 @@ type PoolRuntime interface {
 	// Leave removes a queue from the pool for good, with its messages. It is called only after the queue's
 	// Status.Destroying is committed.
 	Leave(pool uint64, q Queue) (done bool, err error)
+	// LeaveAll is Leave for the members that a registry with a version has deleted.
+	LeaveAll(pool uint64, deleted func(uid uint64) bool, version uint64) (done bool, err error)
 }
 
 // ConnectorRuntime runs connectors on this node. The rules of NodeRuntime apply. Connectors store their own progress;

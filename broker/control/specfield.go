@@ -100,8 +100,12 @@ func (list specFields[S]) require(r *requirement, s *S) {
 	}
 }
 
-// inCommand returns the extension fields of a mutation's spec, which may be nil.
-func (list specFields[S]) inCommand(s *S) (fields []extensionField) {
+// inCommand returns the extension fields of a mutation's spec. A nil spec has none.
+func (list specFields[S]) inCommand(s *S) []extensionField {
+	if s == nil {
+		return nil
+	}
+	fields := make([]extensionField, 0, len(list))
 	for i := range list {
 		f := &list[i]
 		write := func(add func([]byte)) {

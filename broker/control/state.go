@@ -29,6 +29,8 @@ type State struct {
 	delayQueuesAt  uint64 // likewise
 	restoreEnded   bool   // see restore.go
 
+	lostEntries lostEntries
+
 	cluster    Cluster
 	nodes      nodeTable
 	clients    ClientTable

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -178,7 +179,10 @@ const pauseAway = "its only copy is there: it is unavailable while the node is d
 func printVerdict(out io.Writer, v *status.Verdict, pause string) {
 	fmt.Fprint(out, wording.Findings(v.Findings))
 	for _, name := range v.Pauses {
-		fmt.Fprintf(out, "  queue/%s: %s\n", wording.Visible(name), pause)
+		if !strings.HasPrefix(name, status.PoolGroup("")) {
+			name = status.QueueGroup(name)
+		}
+		fmt.Fprintf(out, "  %s: %s\n", wording.Visible(name), pause)
 	}
 }
 

@@ -257,3 +257,8 @@ func (c *controller) Join(_ uint64, k control.Queue, version uint64) (bool, erro
 func (c *controller) Leave(_ uint64, k control.Queue) (bool, error) {
 	return c.n.poolOf().Leave(k.Metadata.UID, k.Metadata.ResourceVersion)
 }
+
+// LeaveAll implements control.PoolRuntime.
+func (c *controller) LeaveAll(_ uint64, deleted func(uint64) bool, version uint64) (bool, error) {
+	return c.n.poolOf().LeaveAll(deleted, version)
+}

@@ -82,6 +82,9 @@ func (s *Presenter) Queue(q *control.Queue) *Queue {
 	}
 	if v != nil {
 		v = cmp.Or(v.pool, v)
+		if !q.HasGroup() && q.Status.Phase == control.Ready && v.queue.Status.Phase == control.Degraded {
+			out.Status.Phase = control.Degraded
+		}
 		out.Status.Conditions = s.cluster.withProblems(v, q.Status.Conditions)
 		if said, ok := s.cluster.unseen(v); ok {
 			out.Status.Conditions = append(slices.Clone(out.Status.Conditions), said)

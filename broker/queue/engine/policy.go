@@ -55,6 +55,11 @@ func PolicyOf(spec *control.QueueSpec) queue.Policy {
 	return policy
 }
 
+// NeedsNoEntry reports whether SetSpec adopts a spec at once on a queue whose log has no entry.
+func NeedsNoEntry(spec *control.QueueSpec) bool {
+	return spec.Limits.Messages == 0 && spec.Limits.Bytes == 0 && PolicyOf(spec) == queue.Policy{}
+}
+
 // Policy returns the delivery policy that the log has.
 func (q *Queue) Policy() (p queue.Policy) {
 	q.Read(func(s *queue.State) { p = s.Policy() })

@@ -14,8 +14,8 @@ import (
 // emptyState is the state of a queue that has just joined.
 var emptyState = &closedState{encoded: new(queue.State).Snapshot()}
 
-// roster says who the members are. Its exported methods, and Pool.Join and Pool.Leave, never wait for a machine. Their
-// caller may therefore hold a lock that a machine takes.
+// roster says who the members are. Its exported methods, and those of Pool that join and leave, never wait for a
+// machine. Their caller may therefore hold a lock that a machine takes.
 type roster struct {
 	leads atomic.Bool // changes under Pool.mu
 
@@ -90,6 +90,18 @@ func (p *Pool) Leave(uid, version uint64) (done bool, err error) {
 		return !p.changing[uid], nil
 	}
 	return false, p.proposeChange(&command{kind: kindLeave, uid: uid, version: version})
+}
+
+// LeaveAll is Leave for the members that a registry with a version has deleted.
+func (p *Pool) LeaveAll(deleted func(uid uint64) bool, version uint64) (done bool, err error) {
+	p.rosterMu.Lock()
+	defer p.rosterMu.Unlock()
+	for _, m := range p.members {
+		if err == nil && deleted(m.uid) {
+			err = p.proposeChange(&command{kind: kindLeave, uid: m.uid, version: version})
+		}
+	}
+	return err == nil && len(p.changing) == 0, err
 }
 
 // proposeChange proposes a join or a leave, unless one for that queue is under way. The caller holds rosterMu.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"maps"
 	"math"
 	"runtime"
 	"slices"
@@ -15,6 +16,7 @@ import (
 	"time"
 
 	"weida/broker/control"
+	"weida/broker/queue"
 	"weida/broker/queue/engine"
 	"weida/broker/wire"
 	"weida/fsync"
@@ -34,6 +36,7 @@ type node struct {
 	own     *engine.Queue
 	// released counts the bodies that the pool has released since the start.
 	released uint64
+	wanted   bool // a request has found each open member
 }
 
 func (n *node) Attach(g raftstore.Group) { n.Pool.Attach(countingGroup{g, &n.released}) }
@@ -73,7 +76,8 @@ func start(t testing.TB, disk *memfs.FS) *node {
 	n.host = raftstore.NewHost(raftstore.HostOptions{Store: store, Shards: 1})
 	own := engine.NewMachine(n.own)
 	n.Pool = New(Options{
-		Own: own, Closed: func(uint64) {}, Changed: func(uint64) {},
+		Own: own, Opened: func(*engine.Queue) {}, MayClose: func(*engine.Queue) bool { return !n.wanted },
+		Closed: func(*engine.Queue) {}, Left: func(uint64) {}, Changed: func(uint64) {}, LeaderChanged: func() {},
 		Open: func(uid uint64, name string) Machine { return engine.NewMachineBeside(newQueue(uid, name), own) },
 	})
 	_, err = n.host.OpenOwner(n.own.ID(), n, raftstore.OwnerOptions{Create: true})
@@ -235,6 +239,77 @@ func TestSnapshotIsTheSameWhicheverMembersAreOpen(t *testing.T) {
 		if other.Restore(raftstore.PlainSnapshot(damaged)) == nil {
 			t.Errorf("%x is restored", damaged)
 		}
+	}
+}
+
+func TestMemberThatARequestHasFoundStaysOpen(t *testing.T) {
+	n := start(t, memfs.New())
+	n.join(10)
+	p := n.producer(10)
+	n.wanted = true
+	n.closeIdle()
+	p.publish("a")
+	n.settle()
+	if n.IsClosed(10) || p.confirmed.Load() != 1 {
+		t.Errorf("%d messages are confirmed", p.confirmed.Load())
+	}
+}
+
+func TestClosedMemberListsItsBodies(t *testing.T) {
+	n := start(t, memfs.New())
+	n.join(10, 11)
+	a, b := n.producer(10), n.producer(11)
+	for range 300 {
+		a.publish("a", "a")
+		b.publish("b")
+	}
+	n.settle()
+	open := maps.Collect(n.Snapshot().Bodies)
+	n.closeIdle()
+	if closed := maps.Collect(n.Snapshot().Bodies); !n.IsClosed(10) || len(open) < 600 || !maps.Equal(open, closed) {
+		t.Errorf("the open members have %d runs, and the closed ones %d", len(open), len(closed))
+	}
+}
+
+func TestPreviewSumsTheMembers(t *testing.T) {
+	n := start(t, memfs.New())
+	n.join(10, 11, 12)
+	for _, uid := range n.Members() {
+		n.producer(uid).publish("a", "b")
+	}
+	n.settle()
+	var fromSnapshot previewer
+	fromSnapshot.queues = make(map[uint64]*engine.Preview)
+	n.check(fromSnapshot.restore(n.snapshot()))
+	if len(fromSnapshot.queues) != 4 {
+		t.Errorf("the snapshot has the queues %v", fromSnapshot.queues)
+	}
+	_, err := n.Leave(11, 20)
+	n.check(err)
+	n.settle()
+	n.disk.PowerCut(memfs.KeepNone, nil)
+	root, err := n.disk.OpenDir("/")
+	n.check(err)
+	flusher := fsync.NewFlusher(fsync.Options{Root: root, Strategy: fsync.Files})
+	store, err := wal.OpenStore(n.disk, "/data", wal.Options{Flusher: flusher, Boot: segment.Boot(n.disk.BootID())})
+	n.check(err)
+	log, err := store.OpenLog(n.own.ID())
+	n.check(err)
+	if got, err := PreviewOf(&raftstore.LogReader{Log: log}); got != (Preview{Messages: 4}) || err != nil {
+		t.Errorf("%+v: %v", got, err)
+	}
+}
+
+// A log must show whether it is that of a pool.
+func TestFormatsDifferFromThoseOfAQueue(t *testing.T) {
+	for k := range 256 {
+		if _, err := queue.Decode([]byte{byte(k)}); isCommand([]byte{byte(k)}) && err == nil {
+			t.Errorf("%#x begins a command of both", k)
+		}
+	}
+	var r queue.Restorer
+	if r.Write(append([]byte{snapshotFormat}, emptyState.encoded[1:]...)) == nil {
+		t.Error("a queue takes the format of a pool's snapshot")
 	}
 }
 

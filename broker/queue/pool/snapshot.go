@@ -17,22 +17,21 @@ const snapshotFormat = 0x71
 // closedState is the state of a closed member. It never changes.
 type closedState struct {
 	encoded []byte
-	runs    []bodyRun
+	runs    []byte // for each run of bodies: its term, the distance of its first number from the last run's, its length
 	large   []segment.Commit
-}
-
-type bodyRun struct {
-	first raftstore.BodyRef
-	n     uint64
 }
 
 func encodeState(state raftstore.BodySource) *closedState {
 	var b bytes.Buffer
 	_, _ = state.WriteTo(&b) // it returns only the errors of b
 	s := &closedState{encoded: bytes.Clone(b.Bytes())}
+	b.Reset()
+	runs, last := b.AvailableBuffer(), uint64(0)
 	for first, n := range state.Bodies {
-		s.runs = append(s.runs, bodyRun{first, n})
+		runs = varint.Append(runs, uint64(first.Term), first.Seq-last, n) // a lower number wraps around
+		last = first.Seq
 	}
+	s.runs = bytes.Clone(runs)
 	for c := range state.LargeBodies {
 		s.large = append(s.large, c)
 	}
@@ -46,8 +45,11 @@ func (s *closedState) WriteTo(w io.Writer) (int64, error) {
 
 // Bodies implements raftstore.BodySource.
 func (s *closedState) Bodies(yield func(raftstore.BodyRef, uint64) bool) {
-	for _, run := range s.runs {
-		if !yield(run.first, run.n) {
+	var first raftstore.BodyRef
+	for r := (varint.Reader{Rest: s.runs}); len(r.Rest) > 0; {
+		first.Term = raftstore.Term(r.Uint())
+		first.Seq += r.Uint()
+		if !yield(first, r.Uint()) {
 			return
 		}
 	}

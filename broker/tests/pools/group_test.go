@@ -187,6 +187,47 @@ func TestRecoveryFromASurvivor(t *testing.T) {
 	})
 }
 
+func TestRecoveryBringsNoDeletedQueueBack(t *testing.T) {
+	withPool(t, 7, `{"replicas":3,"placement":{"nodes":["n5","n6","n7"],"preferredLeader":"n7"}}`, func(r pooled) {
+		r.MakeQueue("gone", control.QueueSpec{Pool: "p"})
+		r.publish(2, "a", "gone")
+		r.awaitClosed("a", "gone")
+		r.Stop(4)
+		now := new(control.Duration(0))
+		r.Change(control.Mutation{Verb: control.Delete, Kind: control.KindQueue, Name: "gone", Drain: now})
+		r.AwaitGone("gone")
+		r.Stop(5, 6)
+		r.Start(4)
+		r.recoverPool()
+		r.Until("the pool holds only the messages of a", func() bool {
+			p := rig.GetFrom[status.Pool](r.Cluster.Cluster, 0, "/v1/pools/p")
+			return p.Live != nil && p.Live.Ready == 2
+		})
+		r.consumeAll(members...)
+	})
+}
+
+func TestNewQueueAvoidsALostPool(t *testing.T) {
+	withPool(t, 3, `{"replicas":1,"placement":{"nodes":["n3"]}}`, func(r pooled) {
+		r.setPool(`{"replicas":1}`)
+		r.Change(poolByDefault("*"))
+		r.Stop(2)
+		r.Until("n3 is replaced", func() bool {
+			spec := control.NodeSpec{Fingerprint: r.Configs[2].Identity.Fingerprint().String(), Address: "127.0.0.1:1"}
+			spec.Fingerprint = spec.Fingerprint[:len(spec.Fingerprint)-8] + "00000000"
+			_, err := r.Admin(0).ReplaceNode(r.Ctx, "n3", spec, true, adminclient.ChangeOptions{})
+			return err == nil
+		})
+		r.Until("a is degraded with its pool", func() bool {
+			return rig.GetFrom[status.Queue](r.Cluster.Cluster, 0, "/v1/queues/a").Status.Phase == control.Degraded
+		})
+		r.Request(0, http.MethodPost, "/v1/queues?defaults=1", `{"metadata":{"name":"new"},"spec":{}}`)
+		if q := r.Queue("new"); q.Spec.Pool != "" || !strings.Contains(fmt.Sprint(q.Status.Defaults), "has lost most") {
+			r.T.Errorf("it has the pool %q, and the defaults %+v", q.Spec.Pool, q.Status.Defaults)
+		}
+	})
+}
+
 func TestRecoveryWithoutASurvivor(t *testing.T) {
 	withPool(t, 3, `{"replicas":1,"placement":{"nodes":["n3"]}}`, func(r pooled) {
 		r.publish(3, members...)
