@@ -117,6 +117,7 @@ const wakeWait = nodecall.ReadTimeout * 2 / 3
 func (m *Manager) Wake(ctx context.Context, uid uint64) {
 	ctx, cancel := context.WithTimeout(ctx, wakeWait)
 	defer cancel()
+	defer m.Hasten(uid) // a pooled queue opens after its group
 	if k, exists := m.Registry.QueueOf(uid); exists {
 		uid = m.groupOf(&k).Metadata.UID
 	}

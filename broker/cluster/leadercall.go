@@ -48,7 +48,6 @@ func ServeAsLeader[Q, A any](ctx context.Context, m *Manager, uid uint64, r Q,
 	serve func(LedQueue, context.Context, Q) (A, *wire.Error),
 ) (a A, _ error) {
 	m.Wake(ctx, uid)
-	m.Hasten(uid)
 	q := m.Queue(uid)
 	if q == nil || !q.Ready() {
 		return a, NotLeading()

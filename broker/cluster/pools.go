@@ -6,15 +6,17 @@ import (
 	"maps"
 	"slices"
 	"sync"
-	"time"
 
 	"weida/broker/api/status"
+	"weida/broker/cluster/dormant"
 	"weida/broker/control"
 	"weida/broker/queue"
 	"weida/broker/queue/engine"
 	"weida/broker/queue/pool"
 	"weida/broker/queue/quota"
+	"weida/internal/host/memory"
 	"weida/internal/host/wait"
+	"weida/internal/lists"
 	"weida/raftstore"
 )
 
@@ -23,8 +25,8 @@ import (
 // A pool calls back with its lock held, and the callbacks lock the registry. The reconciler holds the registry's lock,
 // so it calls only the methods that do not wait for the pool's.
 
-// closeMembersEvery is the time between two looks for idle members. A member closes at the second look after its use.
-const closeMembersEvery = 5 * time.Second
+// openMemberBytes is the memory of an open member that holds few messages.
+const openMemberBytes = 16 << 10
 
 // poolReplica is this node's replica of a pool.
 type poolReplica struct {
@@ -183,13 +185,28 @@ func (p *poolReplica) rejoin(uid uint64) (err error) {
 	return err
 }
 
-// closeIdleMembers closes the idle members of all pools from time to time, until ctx ends.
+// closeIdleMembers looks for idle members in all pools, until ctx ends. A member closes at the second look after its
+// use. Opening one costs as much as ten messages, so the looks are rare while the open members fit the memory budget.
 func (m *Manager) closeIdleMembers(ctx context.Context) {
-	for wait.Tick(ctx, cmp.Or(m.c.CloseIdleAfter/2, closeMembersEvery)) {
-		for _, p := range m.Queues.allPools() {
+	every := cmp.Or(m.c.CloseIdleAfter, dormant.CloseAfter) / 2
+	most := int(m.c.Memory.Part(memory.OpenReplicasDivisor) / openMemberBytes)
+	tick := min(every, dormant.CrowdedCloseAfter)
+	for waited := tick; wait.Tick(ctx, tick); waited += tick {
+		pools := m.Queues.allPools()
+		if waited < every && lists.Sum(pools, (*poolReplica).openCount) <= most {
+			continue
+		}
+		waited = 0
+		for _, p := range pools {
 			p.CloseIdle()
 		}
 	}
+}
+
+func (p *poolReplica) openCount() int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return len(p.open)
 }
 
 // Pooled is this node's replica of a pooled queue. Exactly one of Open and Closed is set.

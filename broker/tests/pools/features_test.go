@@ -12,6 +12,7 @@ import (
 
 	"github.com/rabbitmq/amqp091-go"
 
+	"weida/broker/api/adminclient"
 	"weida/broker/api/status"
 	"weida/broker/client"
 	"weida/broker/control"
@@ -68,6 +69,21 @@ func TestDeadLettersEnterAndLeaveAPool(t *testing.T) {
 		}
 		for _, name := range []string{"a", "b", "outside"} {
 			r.awaitDepth(name, 0)
+		}
+	})
+}
+
+func TestRedriveOpensItsQueues(t *testing.T) {
+	withPool(t, 3, `{}`, func(r pooled) {
+		ttl := control.DeliveryPolicy{TTL: control.Duration(5 * time.Second)}
+		r.MakeQueue("a", rig.DyingTo("b", control.QueueSpec{Pool: "p", Delivery: ttl}))
+		r.publish(2, "a")
+		r.awaitDepth("b", 2)
+		r.awaitClosed(members...)
+		_, err := r.Admin(0).Redrive(r.Ctx, "b", adminclient.RedriveOptions{To: "c"})
+		r.Check(err)
+		if got := r.Consume(r.Client(), "c", 2); !slices.Equal(got, []string{"a0", "a1"}) {
+			r.T.Errorf("c has %q", got)
 		}
 	})
 }
