@@ -21,7 +21,7 @@ import (
 
 // benchFlags has the flags of bench that are read after the parsing.
 type benchFlags struct {
-	queues, sizes, rivals         []string
+	queues, groups, sizes, rivals []string
 	consume, want, maxBytes, plot string
 }
 
@@ -34,10 +34,13 @@ func newBench() *cobra.Command {
 			"from the time at which its message was due. It removes its queues at the end, and after Ctrl-C.\n\n" +
 			"The key needs the permissions publish, consume and admin on weida-bench-*. To name the limit of a point,\n" +
 			"it must also see the status.\n\n" +
+			"--groups spreads the queues over so many pools, and compares those. 0 gives each queue a group of its own.\n" +
+			"Pools need the role admin.\n\n" +
 			"--rival runs the same load on RabbitMQ's quorum queues or on JetStream's work-queue streams. If its URL\n" +
 			"has a user and no password, $" + bench.PasswordVariable + " is that.",
 		Example: "  weida bench\n" +
 			"  weida bench --queues 1,100,1000 --sizes 256,16KiB --consume=both --plot rates.svg\n" +
+			"  weida bench --queues 1000 --groups 0,1,4,16\n" +
 			"  weida bench --queues 100 --rate 5000 --duration 1m -o json\n" +
 			"  weida bench --rival amqp://bench@rabbit1,amqp://bench@rabbit2 --rival nats://nats1",
 	}
@@ -45,6 +48,7 @@ func newBench() *cobra.Command {
 	var text benchFlags
 	f := cmd.Flags()
 	f.StringSliceVar(&text.queues, "queues", []string{"1", "16", "128"}, "`NUMBERS` of queues")
+	f.StringSliceVar(&text.groups, "groups", []string{"0"}, "`NUMBERS` of pools that share the queues; 0 for none")
 	f.StringSliceVar(&text.sizes, "sizes", []string{"256"}, "`SIZES` of the bodies, up to 8MiB")
 	f.StringVar(&text.consume, "consume", "false", "give each queue a consumer, and count settled messages: true, false "+
 		"or both")
@@ -96,6 +100,14 @@ func newBench() *cobra.Command {
 
 // read sets the options that need more than pflag's parsing.
 func (f *benchFlags) read(o *bench.Options) (err error) {
+	for _, text := range f.groups {
+		n, err := input.ParseUint(strings.TrimSpace(text))
+		if err != nil || n > bench.GroupsMax {
+			return fmt.Errorf("--groups has %q; it takes numbers from 0 to %d, with commas between them", text,
+				bench.GroupsMax)
+		}
+		o.Groups = lists.AppendNew(o.Groups, int(n))
+	}
 	for _, text := range f.queues {
 		n, err := input.ParseUint(strings.TrimSpace(text))
 		if err != nil || n < 1 || n > uint64(o.QueuesMax()) {
@@ -131,8 +143,8 @@ func (f *benchFlags) read(o *bench.Options) (err error) {
 func checkBenchFlags(cmd *cobra.Command, o bench.Options) error {
 	given := cmd.Flags().Changed
 	switch {
-	case len(o.Queues) == 0 || len(o.Sizes) == 0:
-		return errors.New("--queues and --sizes need at least one value each")
+	case len(o.Queues) == 0 || len(o.Sizes) == 0 || len(o.Groups) == 0:
+		return errors.New("--queues, --groups and --sizes need at least one value each")
 	case o.Consume == nil:
 		return errors.New("--consume has to be true, false or both")
 	case given("replicas") && (o.Replicas < 1 || o.Replicas == 2 || o.Replicas > 7):

@@ -37,7 +37,7 @@ var commandEffects = map[string]string{
 	"log dump": onlyReads, "doctor": onlyReads, "doctor bundle": onlyReads, "explain": onlyReads,
 	"version": onlyReads,
 
-	"init": onlyAdds, "create quota": onlyAdds, "bind": onlyAdds, "pub": onlyAdds,
+	"init": onlyAdds, "create quota": onlyAdds, "create pool": onlyAdds, "bind": onlyAdds, "pub": onlyAdds,
 	"node add": onlyAdds, "client add": onlyAdds, "client token add": onlyAdds, "client https": onlyAdds,
 	"key new": onlyAdds, "tls init": onlyAdds,
 

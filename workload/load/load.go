@@ -39,6 +39,11 @@ func WarmUpFor(queues int, base time.Duration) time.Duration {
 	return base + base*time.Duration(min(queues, 10_000))/80
 }
 
+// PooledWarmUpFor is WarmUpFor for queues in pools, which have no logs of their own to fill.
+func PooledWarmUpFor(queues int, base time.Duration) time.Duration {
+	return base + base*time.Duration(queues)/4000
+}
+
 // Spec describes one pass.
 type Spec struct {
 	Bytes    int  // of each body

@@ -31,6 +31,7 @@ type Broker struct {
 
 	Bin       string // the binary of weida's nodes; the default is that of the run
 	AMQP      bool   // weida gets its load over AMQP, without TLS
+	Pooled    bool   // weida has all queues in one pool
 	Redo      bool   // weida's nodes have a redo file
 	Unflushed bool   // weida and JetStream confirm a message that is only written
 	PeerTLS   bool   // a rival has TLS 1.3 between its nodes, as weida always has; its clients use none

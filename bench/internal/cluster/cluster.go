@@ -28,6 +28,7 @@ import (
 type Spec struct {
 	Queues, Replicas int
 	Deduplication    control.Deduplication
+	Pooled           bool           // all queues are in the pool PoolName
 	Balanced         bool           // wait until the leaderships are spread evenly
 	AMQP             bool           // each node has an AMQP listener
 	Relayed          bool           // the nodes, and the clients of connect, reach the nodes through a relay
@@ -47,6 +48,9 @@ type Cluster struct {
 	Seeds   relayedSeeds
 	forget  func() // takes the cluster out of runner.Children
 }
+
+// PoolName is the name of the pool of Spec.Pooled.
+const PoolName = "pool"
 
 func QueueName(i int) string { return fmt.Sprintf("q%04d", i+1) }
 
@@ -73,6 +77,12 @@ func start(ctx context.Context, bin, parent string, spec Spec) (n *Cluster, err 
 	t := &Trial{Ctx: ctx, Cluster: n, Err: n.Seeds.err}
 	t.Do(func() error { return n.Start(n.Nodes...) })
 	t.Do(func() error { return n.AwaitHealthy(ctx) })
+	if spec.Pooled {
+		pool := adminclient.NewManifest(control.KindPool, PoolName, control.PoolSpec{Replicas: spec.Replicas})
+		Get(t, func() (*adminclient.Resource, error) {
+			return n.Admins[0].Apply(ctx, pool, adminclient.ChangeOptions{})
+		})
+	}
 	t.Do(func() error { return n.AddQueues(ctx, 0, spec.Queues) })
 	t.AwaitLeaders()
 	if spec.AMQP {
@@ -135,6 +145,9 @@ func (n *Cluster) Await(ctx context.Context, timeout time.Duration, check func()
 func (n *Cluster) AddQueues(ctx context.Context, present, queues int) error {
 	api := n.Admins[0]
 	spec := control.QueueSpec{Replicas: n.Spec.Replicas, Deduplication: n.Spec.Deduplication}
+	if n.Spec.Pooled {
+		spec.Pool = PoolName
+	}
 	defer api.Close() // its connections would count towards the node's memory
 	const batch = adminclient.ParallelMax
 	for from := present; from < queues; from += batch {
@@ -159,6 +172,9 @@ func (n *Cluster) AddQueues(ctx context.Context, present, queues int) error {
 // created, and that would end a producer without an id. The plan itself changes if it is not balanced, because queues
 // that are created while a node is not yet known to be up get their leaders on the other nodes.
 func (n *Cluster) AwaitLeaders(ctx context.Context) error {
+	if n.Spec.Pooled {
+		return n.AwaitHealthy(ctx)
+	}
 	return n.Await(ctx, 5*time.Minute, func() error {
 		leads := make([]int, len(n.Nodes))
 		for i, x := range n.Nodes {
@@ -188,7 +204,7 @@ type Replica struct {
 	Node int
 }
 
-// Leader returns the replica that leads or owns the first queue. Its Live is set.
+// Leader returns the replica that leads or owns the first queue, or the pool. Its Live is set.
 func (n *Cluster) Leader(ctx context.Context) (Replica, error) {
 	for i, api := range n.Admins {
 		if !n.Nodes[i].Alive() {
@@ -199,7 +215,7 @@ func (n *Cluster) Leader(ctx context.Context) (Replica, error) {
 			return Replica{}, err
 		}
 		for _, g := range facts.Groups {
-			if g.Queue == QueueName(0) && g.Live != nil {
+			if (g.Queue == QueueName(0) || g.Queue == control.PoolRecord(PoolName)) && g.Live != nil {
 				return Replica{g, i}, nil
 			}
 		}

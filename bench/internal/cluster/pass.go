@@ -23,6 +23,7 @@ type Load struct {
 	InFlight       int // 0 for the default
 	Consume        bool
 	Unflushed      bool // weida's queues are written ones
+	Pooled         bool // they are in one pool
 	Warm, Duration time.Duration
 	// ReadyWithin limits the time until the warm-up, unless it is 0.
 	ReadyWithin time.Duration
@@ -88,6 +89,9 @@ func (n Nodes) benchCommand(ctx context.Context, bin string, l Load) *exec.Cmd {
 		runner.Nodes, want, l.Queues, l.Bytes, l.Consume, l.Warm, l.Duration))
 	if l.InFlight > 0 {
 		args = append(args, "--in-flight", fmt.Sprint(l.InFlight))
+	}
+	if l.Pooled {
+		args = append(args, "--groups", "1")
 	}
 	urls := strings.Join(n.URLs, ",")
 	if n.weida == nil {

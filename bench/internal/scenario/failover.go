@@ -81,6 +81,7 @@ func measureFailover(ctx context.Context, r *run) error {
 // measureFault starts a cluster, and applies the fault to the leader of the first queue.
 func (r *run) measureFault(ctx context.Context, fault string) (err error) {
 	spec := cluster.Spec{Queues: r.queues, Replicas: runner.Nodes, Balanced: true, Relayed: cutOf(fault, 0) != nil}
+	spec.Pooled = r.pooled
 	var disks runner.EmulatedDisks
 	if fault == faultStall {
 		if disks, err = runner.NewEmulatedDisks(spec.Replicas, powercut.Options{Size: 4 << 30}); err != nil {
@@ -92,6 +93,7 @@ func (r *run) measureFault(ctx context.Context, fault string) (err error) {
 	return r.withTrial(ctx, spec, func(t trial) {
 		leader := t.Leader().Node
 		c := t.Dial(leader)
+		t.startConsumers(t.Dial(leader), min(r.busy, r.queues))
 		begin, end := switchesOf(fault, t.Cluster, disks, leader)
 		pause := cluster.Get(t.Trial, func() (time.Duration, error) {
 			pause, err := t.longestPause(c, begin)
@@ -101,9 +103,32 @@ func (r *run) measureFault(ctx context.Context, fault string) (err error) {
 	})
 }
 
+// startConsumers gives the first queues consumers that accept each message, until their client closes.
+func (t trial) startConsumers(c *client.Client, queues int) {
+	t.Do(func() error {
+		return load.ForEach(queues, 16, func(i int) error {
+			k, err := c.Consumer(t.Ctx, cluster.QueueName(i), client.ConsumerOptions{})
+			if err != nil {
+				return err
+			}
+			go func() {
+				for d, err := range k.Deliveries(t.Ctx) {
+					if err == nil {
+						_ = d.Accept(t.Ctx) // the fault may make it stale
+					}
+				}
+			}()
+			return nil
+		})
+	})
+}
+
 // longestPause returns the time from the fault until every producer has the confirm of a message that it sent after it.
 func (t trial) longestPause(c *client.Client, strike func() error) (time.Duration, error) {
 	queues, want := t.run.queues, t.Cluster.Want()
+	if t.run.busy > 0 {
+		queues = 1
+	}
 	producers := make([]*client.Producer, queues)
 	err := load.ForEach(queues, 16, func(i int) (err error) {
 		producers[i], err = c.Producer(t.Ctx, cluster.QueueName(i), client.ProducerOptions{ID: "failover", Want: want})

@@ -24,7 +24,7 @@ import (
 )
 
 func measureScale(ctx context.Context, r *run) error {
-	return r.withTrial(ctx, cluster.Spec{Replicas: runner.Nodes}, func(t trial) {
+	return r.withTrial(ctx, cluster.Spec{Replicas: runner.Nodes, Pooled: r.pooled}, func(t trial) {
 		t.memory("without queues")
 		t.createQueues()
 		t.Pause(r.rest)
@@ -35,7 +35,7 @@ func measureScale(ctx context.Context, r *run) error {
 }
 
 func measureColdStart(ctx context.Context, r *run) error {
-	return r.withTrial(ctx, cluster.Spec{Replicas: runner.Nodes}, func(t trial) {
+	return r.withTrial(ctx, cluster.Spec{Replicas: runner.Nodes, Pooled: r.pooled}, func(t trial) {
 		t.createQueues()
 		t.AwaitLeaders()
 		t.Do(func() error { return t.Cluster.AwaitHealthy(ctx) })

@@ -33,6 +33,7 @@ type options struct {
 	idle, rest, warm, duration time.Duration
 	parts                      []string // the faults or the workloads to run
 	scale                      float64
+	pooled                     bool
 	brokers                    []cluster.Broker
 	volume                     runner.VolumeFlags
 }
@@ -43,6 +44,7 @@ var table = []scenario{{
 	runs:   1, measure: measureScale,
 	flags: func(o *options, f *runner.Flags) {
 		f.Numbers(&o.queueCounts, "queues", []int{1000}, "numbers of queues")
+		o.declarePool(f)
 		f.Period(&o.rest, "rest", 20*time.Second, "how long the queues idle before and during the measurement")
 	},
 }, {
@@ -59,6 +61,7 @@ CPU time and peak RSS include their answers to the benchmark's polls.`,
 	runs: 1, measure: measureColdStart,
 	flags: func(o *options, f *runner.Flags) {
 		f.Numbers(&o.queueCounts, "queues", []int{1000, 10_000}, "numbers of queues")
+		o.declarePool(f)
 		f.Delay(&o.idle, "idle", 0, "how long the queues are idle before the start; a node needs that time to record "+
 			"their summaries, without which it opens all of them")
 		f.Delay(&o.rest, "rest", 0, "after the start, idle this long, and then as long while the CPU is measured; "+
@@ -75,6 +78,8 @@ The faults of the network drop packets silently. All traffic then crosses a rela
 	runs: 3, measure: measureFailover,
 	flags: func(o *options, f *runner.Flags) {
 		f.Numbers(&o.queueCounts, "queues", []int{1}, "numbers of queues")
+		o.declarePool(f)
+		f.Number(&o.busy, "consumers", 0, 0, "give `N` queues a consumer, and only the first one a producer")
 		f.SomeOf(&o.parts, "faults", failoverFaults, "kill, partition (from all), split (from the other nodes), "+
 			"outbound or inbound (one direction of that), pause, or stall (of the disk; needs root)")
 		f.Delay(&o.warm, "warm-up", 2*time.Second, "how long the producers publish before the fault")
@@ -95,6 +100,31 @@ Scrubbing is off, because it reads delayed messages too. The run fails unless ea
 	flags: func(o *options, f *runner.Flags) {
 		f.Number(&o.count, "messages", 1_000_000, 1, "number of delayed messages")
 		f.Period(&o.rest, "rest", 10*time.Second, "how long the node idles before and during each measurement")
+	},
+}, {
+	name: "neighbours", short: "The latency of a quiet queue in a pool, beside a loud one",
+	method: `Two quiet queues get a message every 10 ms. One is in the pool of the loud queue, and one has a group of its
+own. The loud queue gets small messages as fast as it answers (flood), refuses them (full), or gets one body of 100 MB
+after the other (large).`,
+	runs: 3, measure: measureNeighbours,
+	flags: func(o *options, f *runner.Flags) {
+		f.SomeOf(&o.parts, "neighbours", neighbours, "the loud queues")
+		f.Period(&o.duration, "duration", 5*time.Second, "measured time for each")
+		f.Factor(&o.scale, "scale", 1, "multiplies the size of the large body")
+	},
+}, {
+	name: "resting", short: "The log of a pool in which a backlog rests while other messages pass",
+	method: `1 GiB rests in one queue, and 10 GiB pass through 16 others that have consumers. Bodies have 32 KiB.`,
+	runs:   1, measure: measureResting,
+	flags: func(o *options, f *runner.Flags) { f.Factor(&o.scale, "scale", 1, "multiplies both amounts") },
+}, {
+	name: "backlog", short: "A backlog over the queues of a pool: the memory of a node, and a start after kill -9",
+	method: `Messages of 256 bytes go to the queues in turn, so that no two of a queue are neighbours in the log.`,
+	runs:   1, measure: measureBacklog,
+	flags: func(o *options, f *runner.Flags) {
+		f.Numbers(&o.queueCounts, "queues", []int{10_000}, "numbers of queues")
+		f.Number(&o.count, "messages", 10_000_000, 1, "number of messages")
+		f.Period(&o.rest, "rest", 20*time.Second, "how long the nodes idle before their memory is measured again")
 	},
 }, {
 	name: "keys", short: "Many idempotency keys: the memory of a node",
@@ -148,6 +178,10 @@ delivery. The requests and the KiB are what one node writes to its device for on
 		o.declareAMQPBrokers(f, 3000)
 	},
 }}
+
+func (o *options) declarePool(f *runner.Flags) {
+	f.BoolVar(&o.pooled, "pool", false, "put all queues into one pool")
+}
 
 // All returns a benchmark for each scenario.
 func All() []runner.Benchmark {

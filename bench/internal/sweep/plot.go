@@ -2,6 +2,7 @@ package sweep
 
 import (
 	"fmt"
+	"strings"
 
 	"weida/bench/internal/report"
 	"weida/internal/lists"
@@ -11,6 +12,8 @@ import (
 // curves has the legend and the colour of each broker that has a fixed name.
 var curves = map[string]plot.Broker{
 	"weida":            {Label: "weida, flushed", Colour: 0},
+	"weida-pool":       {Label: "weida, flushed, one pool", Colour: 6},
+	"weida-amqp-pool":  {Label: "weida, flushed, one pool, over AMQP", Colour: 10},
 	"weida-written":    {Label: "weida, written", Colour: 4},
 	"weida-redo":       {Label: "weida, flushed, redo file", Colour: 14},
 	"weida-amqp":       {Label: "weida, flushed, over AMQP", Colour: 10},
@@ -61,7 +64,7 @@ func plotted(p Point) plot.Point {
 	for _, r := range p.Rows {
 		at.Marks = append(at.Marks, plot.Mark{
 			Broker: r.Broker, Median: r.Rate.Median, Min: r.Rate.Min, Max: r.Rate.Max,
-			Labelled: r.Broker == "weida" || r.Broker == "weida-written" || r.Broker == "weida-redo",
+			Labelled: strings.HasPrefix(r.Broker, "weida") && !strings.Contains(r.Broker, "amqp"),
 		})
 	}
 	return at

@@ -5,6 +5,7 @@ import (
 	"io"
 	"maps"
 	"slices"
+	"strings"
 	"text/tabwriter"
 
 	"weida/bench/internal/cluster"
@@ -70,27 +71,26 @@ type Row struct {
 	Limit    string        `json:"limit,omitempty"` // what `weida bench` has named in the last pass
 }
 
-// summarize adds the points for which the first broker has a pass.
+// summarize adds the points for which the first broker, or a variant of it, has a pass.
 func (o *Bench) summarize(passes map[step][]cluster.Pass) {
 	o.result.Seconds = o.duration.Seconds()
 	o.result.Versions = make(map[string]string)
 	for _, w := range o.points {
-		own := passes[step{o.brokers[0], w}]
-		if own == nil {
-			continue
-		}
-		point := Point{Workload: w, InFlight: own[0].InFlight}
+		point := Point{Workload: w}
 		for _, b := range o.brokers {
 			list := passes[step{b, w}]
 			if list == nil {
 				continue
 			}
+			point.InFlight = list[0].InFlight
 			point.Rows = append(point.Rows, rowOf(b.Name, list))
 			if b.Product != cluster.Weida {
 				o.result.Versions[b.Name] = list[0].Version
 			}
 		}
-		o.result.Points = append(o.result.Points, point)
+		if slices.ContainsFunc(point.Rows, func(r Row) bool { return strings.HasPrefix(r.Broker, o.brokers[0].Name) }) {
+			o.result.Points = append(o.result.Points, point)
+		}
 	}
 }
 

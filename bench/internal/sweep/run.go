@@ -9,6 +9,7 @@ import (
 
 	"weida/bench/internal/cluster"
 	"weida/bench/internal/runner"
+	"weida/internal/lists"
 	"weida/workload/load/weidaload"
 )
 
@@ -44,7 +45,13 @@ func schedule(points []Workload, brokers []cluster.Broker, runs int) (steps []st
 
 // Measure implements runner.Benchmark.
 func (o *Bench) Measure(ctx context.Context, r *runner.Run) error {
-	return o.runSteps(schedule(o.points, o.brokers, r.Samples), r.Announce, func(s step) (p cluster.Pass, _ error) {
+	steps := lists.Filter(schedule(o.points, o.brokers, r.Samples), func(s step) bool {
+		if s.broker.Pooled {
+			return !s.broker.AMQP || s.Queues <= weidaload.ProducersMax
+		}
+		return s.Queues <= o.plainMax
+	})
+	return o.runSteps(steps, r.Announce, func(s step) (p cluster.Pass, _ error) {
 		err := s.broker.With(ctx, r, &o.volume, func(n cluster.Nodes) (err error) {
 			p, err = n.Bench(ctx, r.Weida, o.loadOf(s))
 			return err
@@ -59,7 +66,7 @@ func (s step) isRival() bool { return s.broker.Product != cluster.Weida }
 func (o *Bench) loadOf(s step) cluster.Load {
 	l := cluster.Load{
 		Queues: s.Queues, Bytes: s.Bytes, InFlight: o.inFlight, Consume: s.Consume, Unflushed: s.broker.Unflushed,
-		Warm: o.warm, Duration: o.duration,
+		Pooled: s.broker.Pooled, Warm: o.warm, Duration: o.duration,
 	}
 	if s.Queues > weidaload.ProducersMax {
 		l.Duration = max(l.Duration, longPass)

@@ -32,7 +32,8 @@ type Bench struct {
 	sizes, rivals              []string
 	consume                    string
 	inFlight                   int
-	written, redo, amqp        bool
+	written, redo, amqp, pool  bool
+	plainMax                   int
 	volume                     runner.VolumeFlags
 	warm, duration, rivalLimit time.Duration
 	from, save, plot           string // paths
@@ -68,6 +69,9 @@ func (o *Bench) Declare(f *runner.Flags) {
 	f.BoolVar(&o.written, "written", false, "also run weida with written queues, as weida-written")
 	f.BoolVar(&o.redo, "redo", false, "also run weida with the setting redo, as weida-redo")
 	f.BoolVar(&o.amqp, "amqp", false, "also run weida with the client that RabbitMQ gets, as weida-amqp")
+	f.BoolVar(&o.pool, "pool", false, "also run weida with all queues in one pool, as weida-pool; with --amqp, "+
+		"weida-amqp-pool takes the place of weida-amqp, up to 10000 queues")
+	f.Number(&o.plainMax, "plain-max", queuesMax, 0, "measure the brokers without a pool only up to `N` queues")
 	f.StringSliceVar(&o.rivals, "rival", nil, "brokers to run in turns with weida: nats-always, nats-default or "+
 		"rabbitmq, each also with -tls; nats for the first two; or the path of another weida binary")
 	f.Period(&o.rivalLimit, "rival-limit", 10*time.Minute,
@@ -117,7 +121,12 @@ func (o *Bench) chooseBrokers() (err error) {
 	if o.redo {
 		list = append(list, cluster.Broker{Name: "weida-redo", Redo: true})
 	}
-	if o.amqp {
+	if o.pool {
+		list = append(list, cluster.Broker{Name: "weida-pool", Pooled: true})
+	}
+	if o.amqp && o.pool {
+		list = append(list, cluster.Broker{Name: "weida-amqp-pool", AMQP: true, Pooled: true})
+	} else if o.amqp {
 		list = append(list, cluster.Broker{Name: "weida-amqp", AMQP: true})
 	}
 	o.brokers, err = cluster.WithRivals(list, o.rivals)

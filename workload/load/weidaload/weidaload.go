@@ -15,8 +15,8 @@ import (
 	"weida/workload/load"
 )
 
-// ProducersMax is the most queues on which a session keeps a producer open. That keeps the replicas open too. With more
-// queues, each message opens a producer and closes it.
+// ProducersMax is the most queues with groups of their own on which a session keeps a producer open. That keeps the
+// replicas open too. With more queues, each message opens a producer and closes it.
 const ProducersMax = 10_000
 
 // Driver uses a cluster as an application does, with one producer for each queue.
@@ -26,6 +26,8 @@ type Driver struct {
 	Want   wire.Want
 	// ID is the id of the producers. With it, they send their messages again after a change of leader.
 	ID string
+	// Pooled says that the queues are in pools, so that ProducersMax does not apply.
+	Pooled bool
 }
 
 // eachQueue calls f for every queue, for several at a time.
@@ -68,7 +70,7 @@ type session struct {
 
 func (s *session) openProducers(ctx context.Context) error {
 	d := s.driver
-	if len(d.Queues) > ProducersMax {
+	if len(d.Queues) > ProducersMax && !d.Pooled {
 		return nil
 	}
 	return d.eachQueue(func(i int) (err error) {

@@ -28,6 +28,7 @@ const Tool = "bench"
 // Options configure a run.
 type Options struct {
 	Queues   []int // ascending
+	Groups   []int // numbers of pools; 0 gives each queue a group of its own
 	Sizes    []int
 	Consume  []bool
 	Want     wire.Want // zero for a flushed majority
@@ -46,12 +47,17 @@ type Options struct {
 	Listeners []string
 }
 
-// QueuesMax limits Queues. A cluster holds 100,000 queues. A run that is not disposable has one more than it loads.
+// GroupsMax limits a number in Options.Groups.
+const GroupsMax = 256
+
+// QueuesMax limits Queues. A cluster holds 100,000 queues, and each number of groups has queues of its own. A run that
+// is not disposable has one more than it loads.
 func (o *Options) QueuesMax() int {
-	if o.Disposable {
-		return 100_000
+	room := 100_000
+	if !o.Disposable {
+		room--
 	}
-	return 99_999
+	return room / max(len(o.Groups), 1)
 }
 
 // broker is one of the clusters that a run measures.
@@ -67,7 +73,7 @@ type broker interface {
 type run struct {
 	*scratch.Run
 	options Options
-	brokers []broker // weida comes first, unless only rivals are measured
+	brokers []broker // those of weida come first, unless only rivals are measured
 	report  Report
 }
 
@@ -130,13 +136,32 @@ func (r *run) complete(ctx context.Context) error {
 	}
 	o.MaxBytes = r.Bound(ctx, o.MaxBytes)
 	queues, size := slices.Max(o.Queues), slices.Max(o.Sizes)
-	if least := 2 * (int64(queues)*queueCost + 2*r.messagesMin(size)*int64(size+messageCost)); o.MaxBytes < least {
+	r.addOwn()
+	empty := slices.Max(lists.Map(o.Groups, func(pools int) int64 { return emptyBytes(queues, pools) }))
+	if least := 2 * int64(len(o.Groups)) * (empty + 2*r.messagesMin(size)*int64(size+messageCost)); o.MaxBytes < least {
 		return fmt.Errorf("%s of %s need %s on each node, and --max-bytes or half of the free space is %s; nothing was done",
 			wording.Amount(uint64(queues), "queue"), input.SizeName(int64(size)), wording.Size(uint64(least)),
 			wording.Size(uint64(o.MaxBytes)))
 	}
-	r.brokers = []broker{&own{Run: r.Run, want: o.Want, replicas: o.Replicas}}
 	return r.addRivals(ctx)
+}
+
+// addOwn adds the context's cluster once for each number of groups.
+func (r *run) addOwn() {
+	o := &r.options
+	for _, pools := range o.Groups {
+		r.brokers = append(r.brokers, &own{
+			Run: r.Run, want: o.Want, replicas: o.Replicas, pools: pools, share: len(o.Groups), listeners: o.Listeners,
+		})
+	}
+}
+
+// warmUp returns the time before a broker's pass is measured.
+func (r *run) warmUp(b broker, queues int) time.Duration {
+	if own, isOwn := b.(*own); isOwn && own.pools > 0 {
+		return load.PooledWarmUpFor(queues, r.options.Warm)
+	}
+	return load.WarmUpFor(queues, r.options.Warm)
 }
 
 // addRivals connects to the rivals, and describes all brokers in the report.
@@ -160,8 +185,8 @@ func (r *run) addRivals(ctx context.Context) error {
 	return nil
 }
 
-// What a node needs for an empty queue, and for a message beside its body.
-const queueCost, messageCost = 96 << 10, 128
+// What a node needs for an empty queue or pool, for an empty queue in a pool, and for a message beside its body.
+const queueCost, pooledCost, messageCost = 96 << 10, 2 << 10, 128
 
 // messagesMin returns the least number of messages in a pass that gives a rate.
 func (r *run) messagesMin(size int) int64 { return 10 * int64(r.inFlight(size)) }
@@ -172,9 +197,11 @@ func (r *run) announce() {
 	o := r.options
 	var took time.Duration
 	for _, queues := range o.Queues {
-		took += load.WarmUpFor(queues, o.Warm) + o.Duration
+		for _, b := range r.brokers {
+			took += r.warmUp(b, queues) + o.Duration
+		}
 	}
-	passes := len(o.Sizes) * len(o.Consume) * o.Runs * len(r.brokers)
+	passes := len(o.Sizes) * len(o.Consume) * o.Runs
 	r.Progress.Say("loading the queues %s* for about %v, which slows down the cluster's other users", r.Prefix,
 		(took * time.Duration(passes)).Round(time.Second))
 	r.Progress.Say("they take at most %s on each node at a time", wording.Size(uint64(o.MaxBytes)))
@@ -220,7 +247,7 @@ func (r *run) measure(ctx context.Context, l Load) error {
 			switch {
 			case err == nil:
 				passes[i] = append(passes[i], point)
-			case i == 0 || ctx.Err() != nil:
+			case i == 0 || described.Own || ctx.Err() != nil:
 				return fmt.Errorf("%v: %w", l, err)
 			default:
 				described.Failure = fmt.Sprintf("%v: %v", l, err)
@@ -239,7 +266,7 @@ func (r *run) pass(ctx context.Context, b broker, p Point) (Point, error) {
 	}
 	spec := load.Spec{
 		Bytes: p.Bytes, InFlight: p.InFlight, Consume: p.Consume, Rate: o.Rate, Duration: o.Duration,
-		Warm: load.WarmUpFor(p.Queues, o.Warm), MessagesMax: max(room/(2*int64(p.Bytes+messageCost)), r.messagesMin(p.Bytes)),
+		Warm: r.warmUp(b, p.Queues), MessagesMax: max(room/(2*int64(p.Bytes+messageCost)), r.messagesMin(p.Bytes)),
 	}
 	stop := r.showPass(p)
 	defer stop()

@@ -35,7 +35,7 @@ func runDisposable(ctx context.Context, cluster remote.Cluster, o Options) (_ *R
 			return nil, err
 		}
 		defer r.Close()
-		r.brokers = []broker{&own{Run: r.Run, want: o.Want, replicas: o.Replicas, listeners: o.Listeners}}
+		r.addOwn()
 	}
 	if err := r.addRivals(ctx); err != nil {
 		return nil, err
@@ -48,7 +48,7 @@ func runDisposable(ctx context.Context, cluster remote.Cluster, o Options) (_ *R
 
 // overAMQP returns the client that RabbitMQ gets. As there, a queue's producer and consumer connect to its leader.
 func (b *own) overAMQP(ctx context.Context) (*amqpload.Driver, error) {
-	list, _, err := b.List(ctx)
+	list, _, err := b.Admin.QueuesWithPrefix(ctx, b.queuePrefix())
 	if err != nil {
 		return nil, err
 	}

@@ -35,6 +35,8 @@ type Broker struct {
 	Replicas int    `json:"replicas,omitempty"` // 0 if a rival does not tell them
 	Confirm  string `json:"confirm"`            // what its confirm means
 	Failure  string `json:"failure,omitempty"`  // why a rival has left the sweep
+	Pools    int    `json:"pools,omitempty"`    // that share weida's queues
+	Own      bool   `json:"-"`
 }
 
 // Load is what a point sends.
@@ -132,7 +134,13 @@ func (r *Report) Text() string {
 func tenths(v float64) string { return fmt.Sprintf("%.1f", v) }
 
 func (r *Report) writeNotes(b *strings.Builder) {
-	for _, x := range r.Brokers {
+	for i, x := range r.Brokers {
+		if x.Own && i > 0 {
+			continue
+		}
+		if x.Own {
+			x.Name = "weida"
+		}
 		fmt.Fprintf(b, "A confirm of %s means that %s.\n", cmp.Or(x.Version, x.Name), x.Confirm)
 	}
 	for _, node := range r.Silent {
@@ -171,6 +179,9 @@ func (r *Report) SVG() []byte {
 			replicas = "up to " + replicas
 		}
 		style := plot.Broker{Name: b.Name, Label: cmp.Or(b.Version, "weida, "+r.Want) + ", " + replicas, Colour: i}
+		if b.Pools > 0 {
+			style.Label += ", " + wording.Amount(uint64(b.Pools), "pool")
+		}
 		image.Brokers = append(image.Brokers, style)
 	}
 	for _, consume := range []bool{false, true} {
