@@ -32,8 +32,8 @@ var userPackages = []string{
 var shownPackages = []string{"weida/broker/wire"}
 
 // withdrawnNames were released, and the changelog has the upgrade step for each.
-var withdrawnNames = regexp.MustCompile(
-	`^(weida/broker\.(NoRoomError|NodeAddress|Router)|control\.QueueSpec\.ExpiresSooner)\b`)
+var withdrawnNames = regexp.MustCompile(`^(weida/broker\.(NoRoomError|NodeAddress|Router)|` +
+	`control\.QueueSpec\.ExpiresSooner|control\.QueueDefaultsSpec is comparable)\b`)
 
 // TestExportedAPI fails when a promised name of a release is gone or has changed.
 func TestExportedAPI(t *testing.T) {
