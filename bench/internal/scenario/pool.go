@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+	"golang.org/x/sync/semaphore"
 
 	"weida/bench/internal/cluster"
 	"weida/bench/internal/report"
@@ -125,7 +126,9 @@ func measureResting(ctx context.Context, r *run) error {
 			}
 			return nil
 		})
-		messages := t.load(1, 1+passers, load.Spec{Bytes: size, Consume: true, MessagesMax: int64(10 * resting)})
+		messages := t.load(1, 1+passers, load.Spec{
+			Bytes: size, InFlight: load.InFlightFor(size), Consume: true, MessagesMax: int64(10 * resting),
+		})
 		passed()
 		t.Err = errors.Join(t.Err, watch.Wait())
 		after := cluster.Get(t.Trial, t.Cluster.AsNodes().Read)
@@ -136,7 +139,7 @@ func measureResting(ctx context.Context, r *run) error {
 
 func measureBacklog(ctx context.Context, r *run) error {
 	return r.withTrial(ctx, cluster.Spec{Queues: r.queues, Replicas: runner.Nodes, Pooled: true}, func(t trial) {
-		t.load(0, r.queues, load.Spec{Bytes: smallSize, InFlight: load.InFlightMax, MessagesMax: int64(r.count)})
+		t.load(0, r.queues, load.Spec{Bytes: smallSize, InFlight: 4096, MessagesMax: int64(r.count)})
 		t.memory("filled")
 		t.Pause(r.rest)
 		t.memory("at rest")
@@ -155,14 +158,29 @@ func (t trial) load(from, to int, spec load.Spec) float64 {
 	for i := from; i < to; i++ {
 		driver.Queues = append(driver.Queues, cluster.QueueName(i))
 	}
-	spec.InFlight = max(spec.InFlight, load.InFlightFor(spec.Bytes))
-	spec.Duration = 24 * time.Hour
-	messages := spec.MessagesMax
-	spec.MessagesMax = messages*10/9 + 10 // a pass ends after nine tenths
-	spec.Warm = spec.Duration
 	t.Do(func() error {
-		_, err := load.Run(t.Ctx, driver, len(driver.Queues), spec, func() error { return nil })
-		return err
+		ctx, fail := context.WithCancelCause(t.Ctx)
+		defer fail(nil)
+		open := semaphore.NewWeighted(int64(spec.InFlight)) // messages that are unanswered, or with consumers unsettled
+		s, err := driver.Open(ctx, spec, load.Events{Settled: func() { open.Release(1) }, Failed: fail})
+		if err != nil {
+			return err
+		}
+		answered := func(err error) {
+			if err != nil {
+				fail(err)
+			} else if !spec.Consume {
+				open.Release(1)
+			}
+		}
+		var bodies load.Bodies
+		for i := 0; err == nil && i < int(spec.MessagesMax) && open.Acquire(ctx, 1) == nil; i++ {
+			err = s.Send(ctx, i%len(driver.Queues), bodies.Next(spec.Bytes), answered)
+		}
+		if err == nil && open.Acquire(ctx, int64(spec.InFlight)) != nil {
+			err = context.Cause(ctx)
+		}
+		return errors.Join(err, s.Close())
 	})
-	return float64(messages)
+	return float64(spec.MessagesMax)
 }

@@ -3,6 +3,7 @@
 package pagetest
 
 import (
+	"reflect"
 	"testing"
 
 	"weida/broker/client"
@@ -81,7 +82,9 @@ func TestBrowserFormsLoseNoValue(t *testing.T) {
 	p.set("spec.stream.limits.messageBytes", "1KiB")
 	p.submit("Saved")
 	want.Stream.Limits.MessageBytes = 1024
-	c.Until("only that field has changed", func() bool { return c.Any().Registry().QueueDefaults[0].Spec == want })
+	c.Until("only that field has changed", func() bool {
+		return reflect.DeepEqual(c.Any().Registry().QueueDefaults[0].Spec, want)
+	})
 
 	p.visit("#/")
 	p.open("#queue-create", "New queue")
