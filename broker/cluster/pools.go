@@ -265,8 +265,8 @@ func (t *Queues) HeldIn(q *engine.Queue) (sum status.Live, isPool bool) {
 	return sum, true
 }
 
-// HolderOf returns the open queue in the group of q that has a body, and the offset of that message. The queue is nil if
-// there is none.
+// HolderOf returns the open queue in the group of q that has a body, and the offset of that message. The queue is nil
+// if there is none.
 func (t *Queues) HolderOf(q *engine.Queue, body raftstore.BodyRef) (holder *engine.Queue, offset uint64) {
 	candidates := []*engine.Queue{q}
 	if p := t.pool(uint64(q.ID())); p != nil {

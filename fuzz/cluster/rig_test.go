@@ -88,7 +88,7 @@ type rig struct {
 	t     *testing.T
 	ctx   context.Context
 	nodes []*node
-	pools sync.Map // the name of each queue's pool; see share
+	pools *sync.Map // the name of each queue's pool; see share
 
 	grows bool // its clients learn the members, as those with a context file do
 	// shared, unless it is nil, is the result of client. One key may have only so many connections.
@@ -108,7 +108,7 @@ func newRigOn(t *testing.T, o testbed.Options, disks []*powercut.Disk) *rig {
 	if disks[0] != nil {
 		o.Data = func(i int, name string) string { return filepath.Join(disks[i].Mount(), name) }
 	}
-	r := &rig{Cluster: testbed.Launch(t, o), t: t, ctx: ctx}
+	r := &rig{Cluster: testbed.Launch(t, o), t: t, ctx: ctx, pools: new(sync.Map)}
 	for i, x := range r.Nodes {
 		r.nodes = append(r.nodes, &node{x, disks[i]})
 		if disks[i] != nil {

@@ -99,7 +99,8 @@ func TestQueuesFollowAChangeOfTheirPool(t *testing.T) {
 	withPool(t, 3, `{"replicas":1}`, func(r pooled) {
 		r.publish(2, members...)
 		for _, want := range []control.PoolSpec{
-			{Replicas: 3, Durability: control.Flushed}, {Replicas: 3, Durability: control.Written},
+			{Replicas: 3, Durability: control.Flushed},
+			{Replicas: 3, Durability: control.Written},
 			{Replicas: 1, Durability: control.Flushed},
 		} {
 			r.awaitClosed("c")
