@@ -169,6 +169,9 @@ func (c *cluster) deletePool() {
 		}
 		for _, row := range c.registry.queue(c.pool).Status.Placement {
 			r := c.node(raftstore.NodeID(row.Number)).replicas[c.pool.id]
+			if r == nil {
+				return fmt.Sprintf("n%d has not opened its replica of the pool", row.Number)
+			}
 			if members, live := r.pool.Members(), len(r.pool.live); len(members) > 0 || live > 0 {
 				return fmt.Sprintf("G2 %v still has the members %v and %d bodies", r, members, live)
 			}
