@@ -39,6 +39,7 @@ type Peers struct {
 	serveAdmin func(ctx context.Context, request []byte) ([]byte, error)
 	links      *peer.Links
 	batcher    commandBatcher
+	versions   versionCalls
 	states     linkStates
 	exits      peerExits
 	started    sync.Once

@@ -28,6 +28,9 @@ import (
 // openMemberBytes is the memory of an open member that holds few messages.
 const openMemberBytes = 16 << 10
 
+// rolesAtOnce is how many members learn of a change of leader before the pool's group may run again.
+const rolesAtOnce = 64
+
 // poolReplica is this node's replica of a pool.
 type poolReplica struct {
 	*pool.Pool
@@ -65,6 +68,7 @@ func (r *Replicas) newPoolReplica(own *countedMachine, o engine.Options) *poolRe
 			return r.queues.flows.counted(engine.NewMachineBeside(q, own.Machine))
 		},
 		Opened: p.opened, MayClose: p.mayClose, Closed: p.summarize, Left: p.forget, Changed: r.registry.Wake,
+		Later: func(f func()) { go f() }, RolesAtOnce: rolesAtOnce,
 		LeaderChanged: func() {
 			r.queues.changes.skip() // closed members change their leader too
 			r.registry.WakeAll()

@@ -28,7 +28,8 @@ func newPoolReplica(own *replica) *poolReplica {
 	p.Pool = pool.New(pool.Options{
 		Own: own, Open: p.openMember, Closed: p.closeMember, Changed: func(uid uint64) { own.n.controller.wakeQueue(uid) },
 		Opened: func(*engine.Queue) {}, MayClose: func(*engine.Queue) bool { return true }, Left: func(uint64) {},
-		LeaderChanged: func() {},
+		LeaderChanged: func() {}, RolesAtOnce: 1,
+		Later: func(f func()) { own.n.schedule(own.n.between(0, 50*millisecond), f) },
 	})
 	p.closeLater()
 	return p

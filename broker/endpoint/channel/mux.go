@@ -18,6 +18,9 @@ import (
 const (
 	// writeMax is the size in bytes at which the writer stops gathering frames into one write.
 	writeMax = 64 << 10
+	// wakesAtOnce is how many channels of a failed stream are woken before other goroutines get a turn. Waking 100,000
+	// would delay the node's heartbeats until all of them have run.
+	wakesAtOnce = 32
 	// drainTimeout is how long the peer may take to end the stream after a write to it failed.
 	drainTimeout = 5 * time.Second
 )
@@ -168,8 +171,11 @@ func (m *Mux) fail(err error) {
 	m.raised.Broadcast()
 	m.wake()
 	m.mu.Unlock()
-	for _, c := range open {
+	for i, c := range open {
 		c.fail(err)
+		if i%wakesAtOnce == wakesAtOnce-1 {
+			runtime.Gosched()
+		}
 	}
 }
 

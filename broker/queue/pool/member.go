@@ -38,7 +38,9 @@ type instance struct {
 	used      bool // since the last CloseIdle
 	awaits    bool // it is in Pool.awaiting
 	collected bool // it is in Pool.collected
+	staleRole bool // it has not been told the pool's latest role
 	items     []raftstore.Item
+	state     *lazyState // of the latest snapshot; nil after a change
 }
 
 // closedBytesMax is the largest state of a closed member. Opening a larger one would hold up the other members.
@@ -49,7 +51,7 @@ const itemsKept = 16
 
 // apply passes the collected items to the machine.
 func (in *instance) apply(t raftstore.Term, i raftstore.Index) {
-	in.machine.Apply(t, i, in.items)
+	in.changingLocked().Apply(t, i, in.items)
 	clear(in.items)
 	in.items = in.items[:0]
 	in.collected = false
@@ -82,6 +84,7 @@ func (p *Pool) Serve(uid uint64) (begun bool) {
 	if in == nil || in.served.Load() || !p.Leads() {
 		return false
 	}
+	p.updateRoleLocked(in)
 	in.served.Store(true)
 	p.tellRoleLocked(in)
 	p.tellMarksLocked(in) // a leader looks for work when the marks move
@@ -104,6 +107,7 @@ func (p *Pool) tellMarksLocked(in *instance) {
 func (p *Pool) useLocked(uid uint64) *instance {
 	if in := p.open[uid]; in != nil {
 		in.used = true
+		p.updateRoleLocked(in)
 		return in
 	}
 	m := p.memberLocked(uid)
@@ -177,7 +181,7 @@ func (p *Pool) closeIfUnused(in *instance) {
 
 func (in *instance) isUnusedLocked() bool {
 	requested := in.machine.Queue().TakeUsed()
-	return !requested && !in.used && !in.large && !in.stopped.Load() && in.isIdleLocked()
+	return !requested && !in.used && !in.large && !in.staleRole && !in.stopped.Load() && in.isIdleLocked()
 }
 
 // isIdleLocked reports whether nothing but a request can change the queue.

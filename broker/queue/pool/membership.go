@@ -167,8 +167,9 @@ func (p *Pool) leaveLocked(uid uint64) {
 	if !found {
 		return
 	}
-	state := p.stateLocked(p.members[k])
+	var state raftstore.BodySource = p.members[k].closed.Load()
 	if in := p.open[uid]; in != nil {
+		state = in.machine.Snapshot()
 		p.stopLocked(in)
 	}
 	p.setMembers(func() { p.members = slices.Delete(p.members, k, k+1) })

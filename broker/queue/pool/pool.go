@@ -5,7 +5,8 @@
 // needs its engine. Otherwise it is closed, and is only its encoded state. docs/internals/design.md has the invariants.
 //
 // Begin with [Pool.Apply], which passes the items of an entry to their queues. membership.go has the joins and leaves,
-// member.go opens and closes members, and proposals.go has the way of a proposal. The package starts no goroutine.
+// member.go opens and closes members, role.go passes on a change of leader, and proposals.go has the way of a proposal.
+// The package starts no goroutine.
 package pool
 
 import (
@@ -44,6 +45,10 @@ type Options struct {
 	Changed func(uid uint64)
 	// LeaderChanged says that the pool has another leader, or none.
 	LeaderChanged func()
+	// Later calls f on another goroutine.
+	Later func(f func())
+	// RolesAtOnce is how many members learn of a new role in one step.
+	RolesAtOnce int
 }
 
 // Pool is this node's replica of a pool. Any goroutine may call the methods that are not of raftstore.Machine.
@@ -67,13 +72,6 @@ type Pool struct {
 	stopped   bool
 
 	collected []*instance // have items in the entry that is being applied
-}
-
-// role is the argument of a call of Role.
-type role struct {
-	role   raftstore.Role
-	term   raftstore.Term
-	leader raftstore.Leader
 }
 
 var _ raftstore.Machine = (*Pool)(nil)
@@ -176,46 +174,6 @@ func (p *Pool) Moved(marks raftstore.Marks) {
 	})
 }
 
-// Role implements raftstore.Machine. A member leads only from Serve to the end of that term.
-func (p *Pool) Role(r raftstore.Role, term raftstore.Term, leader raftstore.Leader) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	continues := p.Leads() && p.role.role == r && p.role.term == term
-	isNew := p.role == nil || p.role.role != r || p.role.leader != leader
-	p.role = &role{r, term, leader}
-	if !continues {
-		p.endChanges()
-	}
-	p.updateLeadsLocked()
-	p.o.Own.Role(r, term, leader)
-	if isNew {
-		p.o.LeaderChanged()
-	}
-	for _, in := range p.openLocked() {
-		in.served.Store(in.served.Load() && continues)
-		p.tellRoleLocked(in)
-	}
-}
-
-// tellRoleLocked gives a member the pool's role. One that is not served follows, or has no role in a group of one.
-func (p *Pool) tellRoleLocked(in *instance) {
-	switch r := p.role; {
-	case r == nil:
-	case in.served.Load() || (r.role != raftstore.LeaderRole && r.role != raftstore.Owner):
-		in.machine.Role(r.role, r.term, r.leader)
-	case r.role == raftstore.LeaderRole:
-		in.machine.Role(raftstore.Follower, r.term, r.leader)
-		p.o.Changed(in.uid)
-	default:
-		p.o.Changed(in.uid)
-	}
-}
-
-func (p *Pool) updateLeadsLocked() {
-	p.leads.Store(p.role != nil && !p.stopped &&
-		(p.role.role == raftstore.Owner || (p.role.role == raftstore.LeaderRole && p.halted == nil)))
-}
-
 // openLocked returns the open members in order of uid.
 func (p *Pool) openLocked() []*instance {
 	list := make([]*instance, 0, len(p.open))
@@ -232,7 +190,7 @@ func (p *Pool) Lost(after raftstore.Mark, term raftstore.Term) {
 	p.o.Own.Lost(after, term)
 	for _, m := range p.members {
 		in := p.useLocked(m.uid)
-		in.machine.Lost(after, term)
+		in.changingLocked().Lost(after, term)
 		p.awaitLocked(in)
 	}
 }
@@ -242,7 +200,7 @@ func (p *Pool) DiscardAbsent(log *raftstore.LogReader) (n uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, m := range p.members {
-		n += p.useLocked(m.uid).machine.DiscardAbsent(log)
+		n += p.useLocked(m.uid).changingLocked().DiscardAbsent(log)
 	}
 	return n
 }

@@ -36,7 +36,8 @@ type node struct {
 	own     *engine.Queue
 	// released counts the bodies that the pool has released since the start.
 	released uint64
-	wanted   bool // a request has found each open member
+	wanted   bool     // a request has found each open member
+	later    []func() // of Options.Later
 }
 
 func (n *node) Attach(g raftstore.Group) { n.Pool.Attach(countingGroup{g, &n.released}) }
@@ -78,6 +79,7 @@ func start(t testing.TB, disk *memfs.FS) *node {
 	n.Pool = New(Options{
 		Own: own, Opened: func(*engine.Queue) {}, MayClose: func(*engine.Queue) bool { return !n.wanted },
 		Closed: func(*engine.Queue) {}, Left: func(uint64) {}, Changed: func(uint64) {}, LeaderChanged: func() {},
+		Later: func(f func()) { n.later = append(n.later, f) }, RolesAtOnce: 2,
 		Open: func(uid uint64, name string) Machine { return engine.NewMachineBeside(newQueue(uid, name), own) },
 	})
 	_, err = n.host.OpenOwner(n.own.ID(), n, raftstore.OwnerOptions{Create: true})
@@ -521,4 +523,95 @@ func BenchmarkClosedMembers(b *testing.B) {
 	}
 	b.ReportMetric(heap/members, "heap-B/member")
 	b.ReportMetric(float64(len(state))/members, "snapshot-B/member")
+}
+
+// countingMachine counts the copies of its state.
+type countingMachine struct {
+	Machine
+	copies *int
+}
+
+func (m countingMachine) Snapshot() raftstore.BodySource {
+	*m.copies++
+	return m.Machine.Snapshot()
+}
+
+func TestSnapshotCopiesAMemberOnlyWhenItIsReadOrChanges(t *testing.T) {
+	n := start(t, memfs.New())
+	copies, open := 0, n.o.Open
+	n.o.Open = func(uid uint64, name string) Machine { return countingMachine{open(uid, name), &copies} }
+	n.join(3, 4, 5)
+	first, second := n.producer(3), n.producer(4)
+	n.producer(5).publish("a")
+	first.publish("b")
+	n.settle()
+	want := n.snapshot()
+	wantCopies := func(when string, want int) {
+		t.Helper()
+		if copies != want {
+			t.Errorf("%s, %d states are copied, want %d", when, copies, want)
+		}
+		copies = 0
+	}
+	wantCopies("for the first snapshot", 3)
+
+	first.publish("c")
+	n.settle()
+	if bytes.Equal(n.snapshot(), want) {
+		t.Error("a snapshot lacks the change since the one before")
+	}
+	wantCopies("after a change of one member", 1)
+
+	second.publish("d")
+	n.settle()
+	unread := n.Snapshot()
+	wantCopies("before a snapshot is read", 0)
+	second.publish("e")
+	n.settle()
+	var b bytes.Buffer
+	_, err := unread.WriteTo(&b)
+	n.check(err)
+	restored := start(t, memfs.New())
+	n.check(restored.Restore(raftstore.PlainSnapshot(b.Bytes())))
+	if got := restored.Use(4).Counts().In; got != 1 {
+		t.Errorf("a snapshot that is read after the next message has %d messages, want 1", got)
+	}
+}
+
+func TestMembersLearnOfANewRoleInSteps(t *testing.T) {
+	n := start(t, memfs.New())
+	n.join(3, 4, 5, 6, 7)
+	var queues []*engine.Queue
+	var last *producer
+	for _, uid := range n.Members() {
+		last = n.producer(uid)
+		queues = append(queues, n.Use(uid))
+	}
+	n.settle()
+	leaders := func() (count int) {
+		for _, q := range queues {
+			if q.Leadership().Local != nil {
+				count++
+			}
+		}
+		return count
+	}
+	n.Role(raftstore.Follower, 5, raftstore.Leader{Node: 9})
+	if leaders() != 3 {
+		t.Fatalf("after the first step, %d members lead, want 3", leaders())
+	}
+	last.publish("a")
+	n.settle()
+	if last.others.Load() != 1 || queues[4].Counts().In != 0 {
+		t.Error("a member that has not been told of the new leader still stores a message")
+	}
+	if n.Use(6).Leadership().Leader.Node != 9 {
+		t.Error("a request finds a member that does not know the new leader")
+	}
+	for k := 0; k < len(n.later); k++ {
+		n.later[k]()
+	}
+	if leaders() != 0 {
+		t.Errorf("after all steps, %d members lead", leaders())
+	}
 }

@@ -119,6 +119,7 @@ func (p *Pool) Appended(tag uint64, t raftstore.Term, i raftstore.Index) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if about := p.proposals.take(tag); about.from != nil {
+		p.updateRoleLocked(about.from)
 		about.from.machine.Appended(about.tag, t, i)
 		p.awaitLocked(about.from)
 	}
@@ -129,6 +130,7 @@ func (p *Pool) Dropped(tag uint64, o raftstore.Outcome) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if about := p.proposals.take(tag); about.from != nil {
+		p.updateRoleLocked(about.from)
 		about.from.machine.Dropped(about.tag, o)
 	} else {
 		p.endChange(about.uid) // the caller polls, because a new proposal would be dropped at once too

@@ -14,56 +14,6 @@ import (
 // Options.Own and of each member, in order of uid. No snapshot of a queue begins with it.
 const snapshotFormat = 0x71
 
-// closedState is the state of a closed member. It never changes.
-type closedState struct {
-	encoded []byte
-	runs    []byte // for each run of bodies: its term, the distance of its first number from the last run's, its length
-	large   []segment.Commit
-}
-
-func encodeState(state raftstore.BodySource) *closedState {
-	var b bytes.Buffer
-	_, _ = state.WriteTo(&b) // it returns only the errors of b
-	s := &closedState{encoded: bytes.Clone(b.Bytes())}
-	b.Reset()
-	runs, last := b.AvailableBuffer(), uint64(0)
-	for first, n := range state.Bodies {
-		runs = varint.Append(runs, uint64(first.Term), first.Seq-last, n) // a lower number wraps around
-		last = first.Seq
-	}
-	s.runs = bytes.Clone(runs)
-	for c := range state.LargeBodies {
-		s.large = append(s.large, c)
-	}
-	return s
-}
-
-// WriteTo implements raftstore.Source.
-func (s *closedState) WriteTo(w io.Writer) (int64, error) {
-	return raftstore.PlainSnapshot(s.encoded).WriteTo(w)
-}
-
-// Bodies implements raftstore.BodySource.
-func (s *closedState) Bodies(yield func(raftstore.BodyRef, uint64) bool) {
-	var first raftstore.BodyRef
-	for r := (varint.Reader{Rest: s.runs}); len(r.Rest) > 0; {
-		first.Term = raftstore.Term(r.Uint())
-		first.Seq += r.Uint()
-		if !yield(first, r.Uint()) {
-			return
-		}
-	}
-}
-
-// LargeBodies implements raftstore.BodySource.
-func (s *closedState) LargeBodies(yield func(segment.Commit) bool) {
-	for _, c := range s.large {
-		if !yield(c) {
-			return
-		}
-	}
-}
-
 // snapshot is the state of a pool at one moment.
 type snapshot struct {
 	leftAt uint64
@@ -88,14 +38,6 @@ func (p *Pool) Snapshot() raftstore.BodySource {
 	return s
 }
 
-// stateLocked returns the state of a member, whether it is open or closed.
-func (p *Pool) stateLocked(m *member) raftstore.BodySource {
-	if closed := m.closed.Load(); closed != nil {
-		return closed
-	}
-	return p.open[m.uid].machine.Snapshot()
-}
-
 // writeBytes is how much of a snapshot is collected for one write.
 const writeBytes = 64 << 10
 
@@ -106,6 +48,9 @@ func (s *snapshot) WriteTo(w io.Writer) (written int64, err error) {
 	for k, q := range s.queues {
 		state.Reset()
 		_, _ = q.state.WriteTo(&state) // it returns only the errors of state
+		if lazy, isOpen := q.state.(*lazyState); isOpen {
+			lazy.keep(state.Bytes())
+		}
 		b = appendBytes(appendBytes(varint.Append(b, q.uid), []byte(q.name)), state.Bytes())
 		if len(b) < writeBytes && k < len(s.queues)-1 {
 			continue
@@ -213,9 +158,9 @@ func (p *Pool) Restore(src raftstore.Source) error {
 func (p *Pool) restoreLocked(m *member, state raftstore.PlainSnapshot) error {
 	closed := m.closed.Load()
 	if closed == nil {
-		p.open[m.uid].used = true
-		p.awaitLocked(p.open[m.uid])
-		return p.open[m.uid].machine.Restore(state)
+		in := p.useLocked(m.uid)
+		p.awaitLocked(in)
+		return in.changingLocked().Restore(state)
 	}
 	if bytes.Equal(closed.encoded, state) {
 		return nil
