@@ -70,6 +70,12 @@ const LossTerms Term = 100_000
 // reports its loss itself.
 const lossTermsMax = 10 * LossTerms
 
+// Composite is a Machine whose snapshot costs much more than its length shows, because it has many small parts.
+type Composite interface {
+	// Parts counts the states that a snapshot has to encode one by one.
+	Parts() int
+}
+
 // BaseMachine has the methods of a Machine that holds no bodies and needs no reports. Such a machine embeds it.
 type BaseMachine struct{}
 

@@ -19,6 +19,8 @@ const (
 	costPerBody = 32
 	costPerByte = 8
 	freeLength  = 1 << 20
+	// costPerPart is that of each part of a Composite. Its first freeLength bytes of that cost are free.
+	costPerPart = 2 << 10
 	// costPerSegment stands for the manifest, which every snapshot rewrites. Only a history makes it the greatest cost.
 	costPerSegment = 32 << 10
 	// coldTimes × SnapshotBytes is how far back a replica keeps the entries that a snapshot covers. A follower that needs
@@ -87,7 +89,11 @@ func (s *snapshotter) listed(live int64) (_ int64, history bool) {
 // thereby take a fixed share of the work, however deep the queue is.
 func (s *snapshotter) cost(live int64) int64 {
 	listed, _ := s.listed(live)
-	return max(costPerBody*listed, costPerByte*(s.length-freeLength))
+	cost := max(costPerBody*listed, costPerByte*(s.length-freeLength))
+	if m, ok := s.machine.(Composite); ok {
+		cost = max(cost, costPerPart*int64(m.Parts())-freeLength)
+	}
+	return cost
 }
 
 // due reports whether a snapshot is worth its cost. limit is HostOptions.SnapshotBytes.

@@ -69,7 +69,8 @@ func (o *Operations) commonTime() time.Time {
 // recordActivity samples the queues that this node leads, until ctx ends. It wakes none of them.
 func (o *Operations) recordActivity(ctx context.Context) {
 	for at := o.commonTime(); ; at = o.commonTime().Round(activity.Step) {
-		open, led := o.cluster.Queues.Led(), make(map[uint64]activity.Counts)
+		open := o.cluster.Queues.Led()
+		led := make(map[uint64]activity.Counts, len(open))
 		parts := o.c.Closer.Parts()
 		for _, q := range open {
 			if _, closed := parts.Find(uint64(q.ID())); closed == nil {

@@ -17,6 +17,7 @@ import (
 	"weida/broker/queue/engine"
 	"weida/broker/wire/copies"
 	"weida/internal/host/wait"
+	"weida/internal/lists"
 )
 
 const (
@@ -95,6 +96,25 @@ func (o *orphans) sweep(ctx context.Context) {
 	for _, q := range o.queues.All() {
 		o.sweepQueue(ctx, q)
 	}
+	for _, p := range o.queues.allPools() {
+		if p.Leads() {
+			o.sweepPool(p)
+		}
+	}
+}
+
+// sweepPool removes the members whose records a recovery of the cluster has lost. Their messages can be read only from
+// the log. They stay there until the operator has acknowledged the data-loss events of the pool's other queues.
+func (o *orphans) sweepPool(p *poolReplica) {
+	var lost []uint64
+	o.registry.Read(func(s *control.State) { lost = lists.Filter(p.Members(), s.MayHaveLost) })
+	if len(lost) == 0 || !p.hasAcknowledgedLosses(lost) {
+		return
+	}
+	p.own.Log().Warn("removing the messages of queues that a recovery has lost", "queues", len(lost))
+	o.registry.Read(func(s *control.State) {
+		_, _ = p.LeaveAll(s.MayHaveLost, s.Version()) // the next sweep tries again
+	})
 }
 
 func (o *orphans) sweepQueue(ctx context.Context, q *engine.Queue) {

@@ -244,6 +244,36 @@ func (p *poolReplica) members() ([]*engine.Queue, []*closedMember) {
 	return slices.Collect(maps.Values(p.open)), slices.Collect(maps.Values(p.closed))
 }
 
+func (p *poolReplica) appendOpen(list []*engine.Queue) []*engine.Queue {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return slices.AppendSeq(slices.Grow(list, len(p.open)), maps.Values(p.open))
+}
+
+// hasAcknowledgedLosses reports whether the members have had data-loss events, and all of those are acknowledged. It
+// ignores the members with some uids, which are sorted.
+func (p *poolReplica) hasAcknowledgedLosses(ignored []uint64) (found bool) {
+	losses := make(map[uint64]*status.DataLoss)
+	open, closed := p.members()
+	for _, q := range open {
+		q.Read(func(s *queue.State) { losses[uint64(q.ID())] = DataLossOf(s) })
+	}
+	for _, m := range closed {
+		losses[m.counts.UID] = m.counts.Live.DataLoss
+	}
+	for uid, loss := range losses {
+		_, isIgnored := slices.BinarySearch(ignored, uid)
+		if loss == nil || isIgnored {
+			continue
+		}
+		if loss.Acknowledged < loss.Count {
+			return false
+		}
+		found = true
+	}
+	return found
+}
+
 // HeldIn sums the messages that the queues of a pool hold. It returns false unless q is the engine of a pool's record.
 func (t *Queues) HeldIn(q *engine.Queue) (sum status.Live, isPool bool) {
 	p := t.pool(uint64(q.ID()))

@@ -63,7 +63,12 @@ func (t *Queues) Len() int {
 
 // Led returns the open queues that this node serves, in no order.
 func (t *Queues) Led() []*engine.Queue {
-	list := t.Unsorted()
+	list := t.Groups()
+	for _, p := range t.allPools() {
+		if p.Leads() {
+			list = p.appendOpen(list)
+		}
+	}
 	return slices.DeleteFunc(list, func(q *engine.Queue) bool { return q.Leadership().Local == nil })
 }
 

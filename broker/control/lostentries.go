@@ -22,8 +22,12 @@ func (s *State) noteLostEntries(version uint64) {
 
 // wasDeleted reports whether the queue with a uid is gone, and is not one that a refounding may have lost.
 func (s *State) wasDeleted(uid uint64) bool {
-	mayBeLost := s.lostEntries.after < uid && uid <= s.lostEntries.until
-	return uid <= s.version && !mayBeLost && s.QueueVersion(uid) == 0
+	return uid <= s.version && !s.MayHaveLost(uid) && s.QueueVersion(uid) == 0
+}
+
+// MayHaveLost reports whether a refounding may have lost the record of the queue with a uid.
+func (s *State) MayHaveLost(uid uint64) bool {
+	return s.lostEntries.after < uid && uid <= s.lostEntries.until && s.QueueVersion(uid) == 0
 }
 
 func (l *lostEntries) write(add func([]byte)) {

@@ -528,23 +528,27 @@ func (s *State) fieldsVersion() uint32 {
 }
 
 func (s *State) hasExtensions() (found bool) {
-	for _, field := range snapshotFields {
-		field.write(s, func([]byte) bool {
-			found = true
-			return false
-		})
+	stop := func([]byte) bool {
+		found = true
+		return false
+	}
+	for i := range snapshotFields {
+		snapshotFields[i].write(s, stop)
 	}
 	return found
 }
 
 func (w *pieces) extensionBlock(s *State) {
 	found := false
-	for _, field := range snapshotFields {
-		field.write(s, func(value []byte) bool {
-			found = true
-			w.b = extension.Append(w.b, field.tag, value)
-			return w.more()
-		})
+	var field *snapshotField
+	add := func(value []byte) bool {
+		found = true
+		w.b = extension.Append(w.b, field.tag, value)
+		return w.more()
+	}
+	for i := range snapshotFields {
+		field = &snapshotFields[i]
+		field.write(s, add)
 	}
 	if found {
 		w.b = append(w.b, byte(extension.End))

@@ -132,6 +132,9 @@ func (p *Pool) startLocked(m *member, state raftstore.Source) (*instance, error)
 	p.open[m.uid] = in
 	m.closed.Store(nil)
 	m.past = nil
+	if state == raftstore.Source(emptyState) {
+		return in, nil
+	}
 	return in, in.machine.Restore(state)
 }
 

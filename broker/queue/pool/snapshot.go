@@ -38,6 +38,13 @@ func (p *Pool) Snapshot() raftstore.BodySource {
 	return s
 }
 
+// Parts implements raftstore.Composite. A closed member is encoded already.
+func (p *Pool) Parts() int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return len(p.open)
+}
+
 // writeBytes is how much of a snapshot is collected for one write.
 const writeBytes = 64 << 10
 

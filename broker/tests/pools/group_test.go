@@ -5,9 +5,12 @@ package pools_test
 import (
 	"fmt"
 	"net/http"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"weida/broker/api/adminclient"
 	"weida/broker/api/status"
@@ -262,6 +265,41 @@ func TestRecoveryOfTheWholeCluster(t *testing.T) {
 		}
 		r.Start(0)
 		r.wantLosses()
+		r.consumeAll(members...)
+	})
+}
+
+func TestQueueThatARecoveryLosesLeavesAfterTheAcknowledgement(t *testing.T) {
+	withPool(t, 3, `{"placement":{"preferredLeader":"n1"}}`, func(r pooled) {
+		r.publish(1, members...)
+		r.Stop(0)
+		registry, older := filepath.Join(r.Configs[0].Dir, "groups", "1"), filepath.Join(r.Dir, "older")
+		r.Check(os.CopyFS(older, os.DirFS(registry)))
+		r.Start(0)
+		r.MakeQueue("late", control.QueueSpec{Pool: "p"})
+		r.publish(5, "late")
+		r.awaitClosed("late")
+		r.StopAll()
+		r.Check(os.RemoveAll(registry))
+		rig.Move(r.T, older, registry)
+		_, err := rig.RecoverAlone(r.Configs[0])
+		r.Check(err)
+		r.Start(0)
+		r.wantLosses()
+		holds := func(want uint64) bool {
+			p := rig.GetFrom[status.Pool](r.Cluster.Cluster, 0, "/v1/pools/p")
+			return p.Live != nil && p.Live.Ready == want
+		}
+		for _, name := range members {
+			time.Sleep(2 * time.Minute)
+			if !holds(8) {
+				r.T.Fatalf("the messages of the lost queue are gone while %s has an event", name)
+			}
+			_, err := r.Admin(0).AcknowledgeLoss(r.Ctx, name, 0, false)
+			r.Check(err)
+		}
+		time.Sleep(time.Minute)
+		r.Until("the pool holds only the messages of its queues", func() bool { return holds(3) })
 		r.consumeAll(members...)
 	})
 }
