@@ -61,6 +61,7 @@ func (s *resourceRoutes) judgeMutation(c *httpapi.Call, m control.Mutation, dry 
 	j.CutHistory = m.CutHistory || slices.ContainsFunc(v.Harms, cutsHistory) // the registry refuses a cut without it
 	j.warnings = append(v.Sentences(), s.declareWarnings(&complete)...)
 	j.warnings = append(j.warnings, s.overruledValues(&complete)...)
+	j.warnings = append(j.warnings, s.defaultsWithoutPool(&m)...)
 	if m.Client != nil && !m.Client.Equal(*complete.Client) {
 		notice = "it is an imported user, so its rights in / end there, and a prefix such as shop* is stored as " +
 			"shop*@/; write HOST/* for another virtual host"
@@ -144,6 +145,22 @@ func (s *resourceRoutes) resolvePool(c *httpapi.Call, m *control.Mutation, dry b
 		}
 	})
 	return notice, nil
+}
+
+// defaultsWithoutPool names the defaults that still list a pool which is being deleted.
+func (s *resourceRoutes) defaultsWithoutPool(m *control.Mutation) (sentences []string) {
+	if m.Kind != control.KindPool || m.Verb != control.Delete {
+		return nil
+	}
+	s.node.ReadState(func(state *control.State) {
+		for _, d := range state.QueueDefaults() {
+			if slices.Contains(d.Spec.Pools, m.Name) {
+				sentences = append(sentences, "the defaults "+httpapi.Quoted(d.Metadata.Name)+" name this pool; their new "+
+					"queues join another of their pools, or get a group of their own")
+			}
+		}
+	})
+	return sentences
 }
 
 // keepPriorityLevels lets a queue keep its priorityLevels if a spec omits them. A classic queue of AMQP has one level

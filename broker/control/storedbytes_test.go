@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"weida/broker/control/feature"
 )
 
 // everyExtension returns a log that uses each extension field of cluster version 8, and a chosen leader.
@@ -62,15 +64,42 @@ func everyExtension() []Command {
 
 // The stored bytes of extension fields never change. The file has a line for each command, and then the snapshot.
 func TestExtensionBytes(t *testing.T) {
+	checkBytes(t, "testdata/extensions.hex", everyExtension(), func(*State) {})
+}
+
+func TestPoolBytes(t *testing.T) {
+	apply := func(m Mutation) Command {
+		m.Verb = Apply
+		m.At = 1
+		return Command{Mutation: &m}
+	}
+	checkBytes(t, "testdata/pools.hex", []Command{
+		{Found: &Found{Seeds: []Seed{{"n1", "k1", "a:1", ""}}, At: 1}},
+		{Raise: &Raise{To: MaintenanceVersion}},
+		{Raise: &Raise{To: feature.Pools}},
+		apply(Mutation{Kind: KindPool, Name: "p", Pool: &PoolSpec{Replicas: 1, Durability: Written}}),
+		apply(Mutation{Kind: KindQueueDefaults, Name: "d", QueueDefaults: &QueueDefaultsSpec{
+			Match: "a/*", Pools: []string{"p", "q"},
+		}}),
+		apply(Mutation{Kind: KindQueue, Name: "b", Queue: &QueueSpec{Pool: "p"}}),
+	}, func(s *State) {
+		s.noteLostEntries(RecoveryGap)
+		s.version = RecoveryGap
+	})
+}
+
+// checkBytes compares the commands, and the snapshot after those and a further change, with a file.
+func checkBytes(t *testing.T, file string, commands []Command, change func(*State)) {
 	s, got := &State{version: GenesisIndex}, ""
-	for i, c := range everyExtension() {
+	for i, c := range commands {
 		if res := applyEncoded(s, c); res.Err != nil {
 			t.Fatalf("command %d: %v", i, res.Err)
 		}
 		got += fmt.Sprintf("%x\n", c.Append(nil))
 	}
+	change(s)
 	got += fmt.Sprintf("%x\n", s.Snapshot())
-	want, err := os.ReadFile("testdata/extensions.hex")
+	want, err := os.ReadFile(file)
 	if err != nil || got != string(want) {
 		t.Fatalf("the bytes differ (%v):\n%s", err, got)
 	}

@@ -109,7 +109,8 @@ type Queue struct {
 
 // New returns an empty queue. The caller opens the queue's group with NewMachine(q) before it uses the queue.
 func New(o Options) *Queue {
-	o.Log = o.Log.With("queue", o.Name)
+	record := control.Queue{Metadata: control.Metadata{Name: o.Name}, Spec: o.Spec}
+	o.Log = o.Log.With(record.Noun(), record.OwnName())
 	if o.ClusterVersion == nil {
 		o.ClusterVersion = func() uint32 { return control.MinClusterVersion }
 	}

@@ -181,6 +181,20 @@ func TestMonitoringOpensNoQueue(t *testing.T) {
 	})
 }
 
+func TestDeletionOfAPoolWarnsOfItsDefaults(t *testing.T) {
+	withPool(t, 1, `{"replicas":1}`, func(r pooled) {
+		r.Request(0, http.MethodPut, "/v1/pools/empty", `{"spec":{"replicas":1}}`)
+		defaults := poolByDefault("*")
+		defaults.QueueDefaults.Pools = []string{"p", "empty"}
+		r.Change(defaults)
+		answer, err := r.Admin(0).Do(r.Ctx, adminclient.Request{Method: http.MethodDelete, Path: "/v1/pools/empty"})
+		r.Check(err)
+		if !strings.Contains(string(answer.Body), "name this pool") {
+			r.T.Errorf("the answer is %s", answer.Body)
+		}
+	})
+}
+
 func TestRecordOfAPoolIsNoQueue(t *testing.T) {
 	withPool(t, 1, `{}`, func(r pooled) {
 		for _, request := range []string{
