@@ -16,9 +16,9 @@ import (
 )
 
 const (
-	// batchCallsMax limits the calls with commands to one node. Each lasts for a commit. More calls would make smaller
-	// batches, and a call costs more than a command.
-	batchCallsMax = 2
+	// batchCallsMax limits the calls with commands to one node. Each lasts for a commit, and the other calls must not
+	// wait for those.
+	batchCallsMax = peer.CallsMax / 4
 	// batchCommandsMax limits the commands of a call.
 	batchCommandsMax = registry.InFlightMax
 	// batchedBytesMax is the size beyond which a command gets a call of its own.
