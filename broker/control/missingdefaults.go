@@ -39,8 +39,12 @@ func (s *State) weakDefaultRoute(q *Queue) string {
 	if target == nil || !q.Status.Defaults.dependsOnDefaults() || tooWeak(target.Spec, q.Spec, s.ClusterVersion()) == "" {
 		return ""
 	}
+	replicas := "its replicas"
+	if !target.HasGroup() {
+		replicas = fmt.Sprintf("the replicas of its pool %q", target.Spec.Pool)
+	}
 	return fmt.Sprintf("its dead-letter queue %q has fewer replicas, so it gets copies, and the dead messages stay here "+
-		"too; raise its replicas to %d", target.Metadata.Name, q.Spec.Replicas)
+		"too; raise %s to %d", target.Metadata.Name, replicas, q.Spec.Replicas)
 }
 
 // openDefaults returns the fields for which the defaults have a value, and the queue has none.

@@ -162,6 +162,17 @@ func TestQueueThatFitsNoDefaultPoolHasItsOwnGroup(t *testing.T) {
 	}
 }
 
+func TestDeadLetterQueueInADefaultPoolFailsNoDeclare(t *testing.T) {
+	r := newDefaultsRegistry(t, MaxClusterVersion)
+	r.must(setPool("p", PoolSpec{Replicas: 1}))
+	r.must(defaultPools(DefaultValues{}, "p"))
+	if dead := r.must(declared("dead", QueueSpec{})).Queue; dead.HasGroup() {
+		t.Fatal("the dead-letter queue is not in the pool")
+	}
+	r.must(declared("work", dyingTo("dead", "", 3), pathReplicas))
+	wantReplicas(t, r.s, 3, "work")
+}
+
 // wantReplicas checks the replicas of some queues.
 func wantReplicas(t *testing.T, s *State, want int, names ...string) {
 	t.Helper()

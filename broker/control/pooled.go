@@ -79,7 +79,7 @@ func (s *State) withPool(m *Mutation) *Mutation {
 
 // admitPooled checks the pool that the mutation of a queue names. old may be nil.
 func (s *State) admitPooled(m *Mutation, old *Queue) *Error {
-	const steps = "create another queue, send the producers to it, and run `weida move` with --to and its name"
+	const steps = "create another queue, send the producers to it, and run `weida move` with --all and --to"
 	switch {
 	case old != nil && old.Spec.Pool != m.Queue.Pool && old.HasGroup():
 		return invalid(KindQueue, m.Name, fieldPool, "%s cannot be set for an existing queue; %s", fieldPool, steps)

@@ -261,6 +261,11 @@ func (t *TakenDefaults) dependsOnDefaults() bool {
 	})
 }
 
+// hasReplicasFromDefaults reports whether defaults have set the replicas of a queue, or its pool. q may be nil.
+func (q *Queue) hasReplicasFromDefaults() bool {
+	return q != nil && (slices.Contains(q.taken().Fields, pathReplicas) || slices.Contains(q.taken().Fields, pathPool))
+}
+
 // replicasForDefaultSources returns the replicas that defaults require of a dead-letter queue, if the nodes suffice.
 func (s *State) replicasForDefaultSources(name string) (replicas int) {
 	for source := range s.deadLetters[name] {
@@ -293,8 +298,7 @@ func (s *State) admitDeadLetters(m *Mutation, taken *TakenDefaults) *Error {
 	}
 	if m.Defaults != nil && old == nil {
 		sources = slices.DeleteFunc(sources, fromDefaults)
-		q := s.queues[spec.Delivery.DeadLetterQueue]
-		if q != nil && slices.Contains(q.taken().Fields, pathReplicas) || m.Defaults.Restored.dependsOnDefaults() {
+		if s.queues[spec.Delivery.DeadLetterQueue].hasReplicasFromDefaults() || m.Defaults.Restored.dependsOnDefaults() {
 			spec.Delivery.DeadLetterQueue = ""
 		}
 	}

@@ -35,6 +35,9 @@ func (p *restorePlanner) planDefaults(s *restoreStep) error {
 	}
 	q := control.Queue{Metadata: control.Metadata{Name: s.queue.Name}, Spec: specOf[control.QueueSpec](s.manifest.Spec)}
 	q.Status.Defaults = s.manifest.RestoredDefaults
+	if q.Spec.Delivery.DeadLetterQueue != "" { // with a record, that queue may have fewer replicas from its defaults
+		s.manifest.RestoredDefaults = cmp.Or(s.manifest.RestoredDefaults, new(control.TakenDefaults))
+	}
 	if p.format < wantedReplicasFormat && control.MayLackReplicas(&q) {
 		p.wantReplicas(s, control.ReplicasUnknown)
 	}

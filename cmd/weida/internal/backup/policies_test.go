@@ -96,6 +96,32 @@ func TestRestoreConvertsImportedDefaults(t *testing.T) {
 	})
 }
 
+func TestRestoreKeepsADeadLetterQueueThatDefaultsMadeWeaker(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		source, target := startTestCluster(t, 3), startTestCluster(t, 3)
+		source.Change(control.Mutation{
+			Verb: control.Apply, Kind: control.KindQueueDefaults, Name: "d",
+			QueueDefaults: &control.QueueDefaultsSpec{Match: "dead", Queue: control.DefaultValues{Replicas: 1}},
+		})
+		declare := func(name string, spec control.QueueSpec) {
+			source.Change(control.Mutation{
+				Verb: control.Create, Kind: control.KindQueue, Name: name, Queue: &spec, Defaults: new(control.TakeDefaults),
+			})
+		}
+		declare("dead", control.QueueSpec{})
+		declare("work", control.QueueSpec{Replicas: 3, Delivery: control.DeliveryPolicy{DeadLetterQueue: "dead"}})
+		source.Until("both are ready", func() bool {
+			return source.Queue("dead").Status.Phase == control.Ready && source.Queue("work").Status.Phase == control.Ready
+		})
+		target.restoreAll(source.backUpAll())
+		work, dead := target.Queue("work"), target.Queue("dead")
+		if work.Spec.Replicas != 3 || dead.Spec.Replicas != 1 || work.Status.Defaults != nil {
+			t.Errorf("the queues are %+v and %+v", work, dead)
+		}
+	})
+}
+
 func TestSparedMessageKeepsItsEarlierTimeToLive(t *testing.T) {
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
