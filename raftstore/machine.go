@@ -37,6 +37,8 @@ type Machine interface {
 	// ListedBodies reports whether the state has a history: long runs of bodies that it does not list one by one. n is
 	// the number of its other bodies.
 	ListedBodies() (n uint64, history bool)
+	// Parts counts the small states that a snapshot encodes one by one. They cost much more than their length shows.
+	Parts() int
 	// DiscardAbsent releases every body that the log lacks, and returns their number. It is called in a Recovery, before
 	// OpenOwner returns. A follower stores a tombstone in place of a body that was settled in an entry that it has not
 	// received yet. After a Recovery it never will.
@@ -70,12 +72,6 @@ const LossTerms Term = 100_000
 // reports its loss itself.
 const lossTermsMax = 10 * LossTerms
 
-// Composite is a Machine whose snapshot costs much more than its length shows, because it has many small parts.
-type Composite interface {
-	// Parts counts the states that a snapshot has to encode one by one.
-	Parts() int
-}
-
 // BaseMachine has the methods of a Machine that holds no bodies and needs no reports. Such a machine embeds it.
 type BaseMachine struct{}
 
@@ -84,6 +80,9 @@ func (BaseMachine) Attach(Group) {}
 
 // ListedBodies implements Machine.
 func (BaseMachine) ListedBodies() (n uint64, history bool) { return 0, false }
+
+// Parts implements Machine.
+func (BaseMachine) Parts() int { return 0 }
 
 // DiscardAbsent implements Machine.
 func (BaseMachine) DiscardAbsent(*LogReader) uint64 { return 0 }

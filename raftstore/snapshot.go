@@ -19,7 +19,7 @@ const (
 	costPerBody = 32
 	costPerByte = 8
 	freeLength  = 1 << 20
-	// costPerPart is that of each part of a Composite. Its first freeLength bytes of that cost are free.
+	// costPerPart is that of each of Machine.Parts. The first freeLength bytes of that cost are free.
 	costPerPart = 2 << 10
 	// costPerSegment stands for the manifest, which every snapshot rewrites. Only a history makes it the greatest cost.
 	costPerSegment = 32 << 10
@@ -89,11 +89,8 @@ func (s *snapshotter) listed(live int64) (_ int64, history bool) {
 // thereby take a fixed share of the work, however deep the queue is.
 func (s *snapshotter) cost(live int64) int64 {
 	listed, _ := s.listed(live)
-	cost := max(costPerBody*listed, costPerByte*(s.length-freeLength))
-	if m, ok := s.machine.(Composite); ok {
-		cost = max(cost, costPerPart*int64(m.Parts())-freeLength)
-	}
-	return cost
+	ofParts := costPerPart*int64(s.machine.Parts()) - freeLength
+	return max(costPerBody*listed, costPerByte*(s.length-freeLength), ofParts)
 }
 
 // due reports whether a snapshot is worth its cost. limit is HostOptions.SnapshotBytes.

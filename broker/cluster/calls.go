@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"time"
 
 	"weida/broker/cluster/registry"
 	"weida/broker/control"
@@ -158,4 +159,36 @@ func (p *Peers) callForNumber(ctx context.Context, to raftstore.NodeID, request 
 		return 0, false
 	}
 	return binary.BigEndian.Uint64(b), true
+}
+
+// catchUp waits until this node's registry has everything that the control leader had at the time of the call. It
+// returns false if that takes longer than registry.LeaderTimeout. If the timeout fires late, this process was paused,
+// and the wait begins again.
+func (p *Peers) catchUp(ctx context.Context) bool {
+	late := time.Now().Add(registry.LeaderTimeout + registry.RetryInterval)
+	return p.catchUpOnce(ctx) || time.Now().After(late) && p.catchUpOnce(ctx)
+}
+
+func (p *Peers) catchUpOnce(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, registry.LeaderTimeout)
+	defer cancel()
+	for {
+		l, turnover := p.registry.Leadership()
+		if l.Leads && p.registry.ConfirmLeader(ctx) {
+			return true
+		}
+		if !l.Leads && l.Leader != 0 {
+			request := binary.BigEndian.AppendUint64([]byte{callVersion}, uint64(l.Term))
+			version, ok := p.callForNumber(ctx, l.Leader, request)
+			if ok {
+				return p.registry.AwaitIndex(ctx, version) == nil
+			}
+		}
+		select {
+		case <-turnover:
+		case <-time.After(registry.RetryInterval):
+		case <-ctx.Done():
+			return false
+		}
+	}
 }

@@ -39,7 +39,6 @@ type Peers struct {
 	serveAdmin func(ctx context.Context, request []byte) ([]byte, error)
 	links      *peer.Links
 	batcher    commandBatcher
-	versions   versionCalls
 	states     linkStates
 	exits      peerExits
 	started    sync.Once

@@ -13,6 +13,9 @@ func (m *Machine) ListedBodies() (n uint64, history bool) {
 	return m.q.state.Counts().Present(), m.q.state.KeepsHistory()
 }
 
+// Parts implements raftstore.Machine.
+func (*Machine) Parts() int { return 0 }
+
 // Snapshot implements raftstore.Machine.
 func (m *Machine) Snapshot() raftstore.BodySource { return snapshot{m.q.View()} }
 

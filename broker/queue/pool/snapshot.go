@@ -38,7 +38,7 @@ func (p *Pool) Snapshot() raftstore.BodySource {
 	return s
 }
 
-// Parts implements raftstore.Composite. A closed member is encoded already.
+// Parts implements raftstore.Machine. A closed member is encoded already.
 func (p *Pool) Parts() int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
