@@ -202,7 +202,13 @@ func TestRecoveryBringsNoDeletedQueueBack(t *testing.T) {
 		r.AwaitGone("gone")
 		r.Stop(5, 6)
 		r.Start(4)
-		r.recoverPool()
+		r.Until("the plan has the survivor", func() bool {
+			dry, err := r.Admin(0).Recover(r.Ctx, status.RecoverRequest{Group: "pool/p"}, true)
+			return err == nil && dry.Keep == "n5"
+		})
+		if plan := r.recoverPool(); plan.Keep != "n5" {
+			r.T.Fatalf("the plan is %+v", plan)
+		}
 		r.Until("the pool holds only the messages of a", func() bool {
 			p := rig.GetFrom[status.Pool](r.Cluster.Cluster, 0, "/v1/pools/p")
 			return p.Live != nil && p.Live.Ready == 2
